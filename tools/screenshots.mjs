@@ -48,6 +48,6 @@ async function openPage(state) {
     route.fulfill({ path: join(PUBLIC, route.request().url().split('/').at(-1)) }),
   );
   await page.goto('http://localhost/locks/');
-  await page.getByText(state.headline).waitFor();
+  await page.getByText(state.headline.replaceAll('`', '')).waitFor();
   return page;
 }

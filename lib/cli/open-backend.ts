@@ -185,19 +185,36 @@ function parseAddress(url: string, scheme: string): Address {
   return { url, scheme, auth, hosts, path, hasQuery: query !== undefined };
 }
 
-async function openRedis({ url }: Address, prefix: string | undefined): Promise<LockBackend> {
-  const connection = findDriver('ioredis', 'redis') === 'ioredis' ? { url } : await createNodeRedisConnection(url);
+async function openRedis(address: Address, prefix: string | undefined): Promise<LockBackend> {
+  const { url } = address;
+  const hasIoredis = findDriver('ioredis', 'redis') === 'ioredis';
   const { RedisBackend } = await import('../backends/redis/index.js');
   // Only the command `check` prints warnings.
-  const backend = new RedisBackend({ ...connection, prefix, onWarning: () => undefined });
+  const open = (connection: RedisConnection) => new RedisBackend({ ...connection, prefix, onWarning: () => undefined });
+  const backend = open(hasIoredis ? { url } : await createNodeRedisConnection(url));
   // A node of a Cluster may respond without an error, and show a held key as free. So the server is checked first. If
   // that fails, the command fails too, with its own message.
   await backend.verify().catch(() => undefined);
   if (!backend.warnings.includes(CLUSTER_NODE_WARNING)) return backend;
   await backend.close();
-  throw new LockConfigError(
-    'The server is a node of a Redis Cluster, which the command does not support. Use the dashboard instead.',
-  );
+  return open(await createClusterConnection(address, hasIoredis));
+}
+
+/** The URL is that of one node. The credentials and TLS apply to all nodes. */
+async function createClusterConnection({ auth, scheme, url }: Address, hasIoredis: boolean): Promise<RedisConnection> {
+  const credentials = {
+    ...(auth?.user && { username: auth.user }),
+    ...(auth?.password && { password: auth.password }),
+  };
+  const hasTls = scheme === 'rediss';
+  if (hasIoredis) {
+    const { Cluster } = await import('ioredis');
+    const redisOptions = { ...credentials, ...(hasTls && { tls: {} }) };
+    return { client: new Cluster([url], { lazyConnect: true, redisOptions }) };
+  }
+  const { createCluster } = await import('redis');
+  const defaults = { ...credentials, ...(hasTls && { socket: { tls: true } as const }) };
+  return { client: createCluster({ rootNodes: [{ url }], defaults }) };
 }
 
 async function createNodeRedisConnection(url: string): Promise<RedisConnection> {

@@ -1,5 +1,6 @@
 import { wrapBackendError } from '../errors/lock-backend.error.js';
 import { LockConfigError } from '../errors/lock-config.error.js';
+import { isLockError } from '../errors/lock.error.js';
 import { LockNotAcquiredError } from '../errors/lock-not-acquired.error.js';
 import { markThrownByBody } from '../errors/lock.error.js';
 import { quote } from '../errors/messages.js';
@@ -502,7 +503,10 @@ export class LockManager {
     const { minHoldMs, transaction } = request;
     // For a nested call, only the `minHoldMs` of the outer call applies.
     if (minHoldMs > 0 && !lock.isReentered) lock.setMinHold(minHoldMs);
-    const work = transaction && transactions !== undefined ? wrapInTransaction(transactions, transaction, body) : body;
+    const work =
+      transaction && transactions !== undefined
+        ? wrapInTransaction(this.runtime, transactions, transaction, body)
+        : body;
     const context = new LockContext(backend, lock, lockContextStorage.getStore());
     let result: T;
     const runningBody = this.lifecycle.runningBodies.add();
@@ -602,12 +606,26 @@ export class LockManager {
   }
 }
 
+/** A lock error before the body comes from the fence, such as for a missing table, and counts as a failed call. */
 function wrapInTransaction<T>(
+  runtime: Runtime,
   transactions: TransactionRunner,
   options: true | TransactionOptions,
   body: Body<T>,
 ): Body<T> {
-  return (lock) => transactions.run(lock, async () => body(lock), options === true ? {} : options);
+  return async (lock) => {
+    let hasStarted = false;
+    const start = async (): Promise<T> => {
+      hasStarted = true;
+      return body(lock);
+    };
+    try {
+      return await transactions.run(lock, start, options === true ? {} : options);
+    } catch (error) {
+      if (!hasStarted && isLockError(error) && !lock.signal.aborted) runtime.recordFailedCall(error);
+      throw error;
+    }
+  };
 }
 
 /**

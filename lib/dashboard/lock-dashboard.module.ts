@@ -83,10 +83,9 @@ export class LockDashboardModule extends ConfigurableModuleClass {
    * Registers the dashboard at `path`, which defaults to `/locks`.
    *
    * @throws LockConfigError immediately if `path` or `decorators` is invalid. Also thrown at startup if another option
-   * is invalid, if no LockModule is imported, or if neither `guard` nor `insecure: true` is set although NODE_ENV is
-   * `production` or there are `decorators`.
+   * is invalid, if no LockModule is imported, or if neither `guard` nor `insecure: true` is set.
    */
-  static override forRoot(options: typeof OPTIONS_TYPE = {}): DynamicModule {
+  static override forRoot(options: typeof OPTIONS_TYPE): DynamicModule {
     assertOptionsObject(options, 'LockDashboardModule');
     const { guard, path, imports, decorators } = options;
     validateOptions({ path, imports, decorators }, EXTRA_RULES, 'LockDashboardModule');

@@ -20,12 +20,12 @@ export interface LockDashboardOptions {
    * A guard class can inject global providers, and providers exported by the modules in `imports`. If the factory of
    * `forRootAsync` returns the class, the guard cannot be request-scoped.
    *
-   * Default: no guard, which is an error if `NODE_ENV` is `production` or if there are `decorators`.
+   * It is required unless `insecure` is true.
    */
   readonly guard?: Type<CanActivate> | CanActivate | undefined;
   /**
-   * Allows a dashboard without a guard in production. Everyone who can reach the page can then release locks, so enable
-   * this option only if something else, such as a proxy, protects the page. Default: false.
+   * Allows a dashboard without a guard. Everyone who can reach the page can then release locks, so enable
+   * this option only on your own machine, or if a proxy or a global guard protects the page. Default: false.
    */
   readonly insecure?: boolean | undefined;
   /**
@@ -47,8 +47,8 @@ export interface LockDashboardExtras {
   readonly imports?: ModuleMetadata['imports'] | undefined;
   /**
    * Decorators for the controller of the dashboard and for each of its routes. Use them to exempt the dashboard from a
-   * global guard that needs a bearer token, which a browser does not send: `decorators: [Public()]`. The dashboard then
-   * needs its own `guard`, or `insecure: true`. Default: none.
+   * global guard that needs a bearer token, which a browser does not send: `decorators: [Public()]`.
+   * Default: none.
    */
   readonly decorators?: readonly (ClassDecorator & MethodDecorator)[] | undefined;
 }
@@ -77,25 +77,16 @@ const OPTION_RULES: OptionRules<LockDashboardOptions> = {
 };
 
 /**
- * @throws LockConfigError if an option is invalid, or if the dashboard would be unprotected in production.
+ * @throws LockConfigError if an option is invalid, or if the dashboard would be unprotected.
  *
  * @internal
  */
-export function validateDashboardOptions(
-  options: LockDashboardOptions,
-  decorators: LockDashboardExtras['decorators'] = [],
-): void {
+export function validateDashboardOptions(options: LockDashboardOptions): void {
   assertFactoryOptions(options, EXTRA_RULES, 'LockDashboardModule');
   validateOptions(options, OPTION_RULES, 'LockDashboardModule');
-  const { guard, insecure = false } = options;
-  if (guard !== undefined || insecure) return;
-  // Decorators usually exempt the dashboard from the guard that has protected it so far.
-  if (process.env.NODE_ENV === 'production' || decorators.length > 0) {
-    const condition = decorators.length > 0 ? 'decorators' : 'NODE_ENV=production';
-    throw new LockConfigError(
-      `LockDashboardModule needs a guard with ${condition}, because the dashboard can release locks. ` +
-        'To protect it, set guard to a guard of Nest, such as basicAuth({ user, password }). ' +
-        'If a proxy already protects it, set insecure: true',
-    );
-  }
+  if (options.guard !== undefined || options.insecure === true) return;
+  throw new LockConfigError(
+    'LockDashboardModule needs a guard, because the dashboard can release locks. To protect it, set guard to a guard ' +
+      'of Nest, such as basicAuth({ user, password }). If a proxy or a global guard protects it, set insecure: true',
+  );
 }

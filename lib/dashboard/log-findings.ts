@@ -100,12 +100,12 @@ function describeFailedWrite(backend: string, error: unknown): Finding {
 }
 
 /**
- * Returns whether a caller failed to acquire a lock after a long wait or because of the backend, or lost a lock because
- * its lease expired or the backend no longer had its claim.
+ * Returns whether a caller failed to acquire a lock after a long wait or because of the backend, or lost a lock
+ * without a forced release or a shutdown.
  */
 function shouldTriggerScan(event: LockEvent): boolean {
   if (event.type === 'acquire-failed') return event.waitedMs >= LONG_WAIT_MS || event.error.code === 'LOCK_BACKEND';
-  return event.type === 'lost' && (event.reason === 'lease-expired' || event.reason === 'not-found');
+  return event.type === 'lost' && event.reason !== 'forced' && event.reason !== 'closed';
 }
 
 /**

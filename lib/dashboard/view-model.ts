@@ -47,7 +47,7 @@ export function buildViewModel(
     now: Date.now(),
     keys: {
       matching: matches.reduce((sum, { matching }) => sum + matching, 0),
-      total: scanners.reduce((sum, { keys }) => sum + keys.size, 0),
+      total: scanners.reduce((sum, scanner) => sum + scanner.countLockedKeys(), 0),
       isTruncated: scanners.some(({ keys }) => keys.isTruncated),
       rows: matches
         .flatMap(({ rows }) => rows)

@@ -279,7 +279,7 @@ describe('an option that is undefined counts as not set', () => {
   });
 
   it('so the factory of LockDashboardModule may return it, whatever its name is', async () => {
-    const useFactory = () => ({ path: unset, guard: unset, hosts: unset, insecure: unset });
+    const useFactory = () => ({ path: unset, guard: unset, hosts: unset, insecure: true });
     await startApp({ imports: [...imports, LockDashboardModule.forRootAsync({ useFactory })] });
   });
 });

@@ -4,6 +4,7 @@ import { readdirSync, symlinkSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
+import { Cluster } from 'ioredis';
 import { JobScheduler, LockManager, LockModule, LockService } from 'nestjs-locked';
 import type { LockBackend } from 'nestjs-locked/backend';
 import { EtcdBackend } from 'nestjs-locked/etcd';
@@ -18,10 +19,10 @@ import type { CheckOutput } from '../../lib/cli/json-output.interface.js';
 import { requireNodeWithSqlite } from '../../tools/requirements.mjs';
 import { createApp } from '../support/apps.js';
 import { startEtcd } from '../support/etcd-server.js';
-import { findFreePort } from '../support/free-port.js';
 import { startMariaDb } from '../support/mariadb-server.js';
 import { startMongoDb } from '../support/mongodb-server.js';
 import { startPostgres } from '../support/postgres-server.js';
+import { startRedisCluster } from '../support/redis-cluster.js';
 import { startRedisServer } from '../support/redis-server.js';
 import { ROOT } from '../support/source.js';
 import type { TestServer } from '../support/test-server.js';
@@ -209,13 +210,31 @@ describe('the installed command', () => {
     expect(await check(['--url', url])).toEqual({ code: 1, problems: [expect.stringMatching(/^failed.*\+pubsub/)] });
   });
 
-  it('refuses a node of a Redis Cluster, on which a held key could look free', async () => {
-    const config = async () => ({ 'cluster-enabled': 'yes', 'cluster-port': await findFreePort() });
-    const { url } = await stopLater(startRedisServer({ config }));
-    expect(await run(['inspect', 'order:7', '--url', url])).toMatchObject({
-      code: 2,
-      all: expect.stringContaining('node of a Redis Cluster'),
+  it('removes a job through any node of a Redis Cluster, with both drivers', async () => {
+    const cluster = await startRedisCluster();
+    const backend = new RedisBackend({
+      client: new Cluster(cluster.startupNodes, { lazyConnect: true }),
+      onWarning: () => undefined,
     });
+    const value = JSON.stringify({
+      format: 1,
+      revision: 1,
+      cursor: 0,
+      schedule: 'every 1000',
+      running: [],
+      recent: [],
+    });
+    try {
+      for (const [index, { url }] of cluster.nodes.entries()) {
+        await backend.records.write(`job/old ${index}`, { value, ttlMs: 600_000 }, undefined);
+        const installation = index === 0 ? withNodeRedis : full;
+        expect(await run(['remove-job', `old ${index}`, '--url', url], { installation })).toMatchObject({ code: 0 });
+        expect((await backend.records.read(`job/old ${index}`))?.value).toContain('"schedule":null');
+      }
+    } finally {
+      await backend.close();
+      await cluster.stop();
+    }
   });
 
   it('fails for a missing table and an unsafe fence table, and changes neither', async () => {

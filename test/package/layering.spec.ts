@@ -59,7 +59,7 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
   'diagnostics/reports': [...CORE, 'jobs/records'],
   'diagnostics/survey': [...CORE, 'jobs/records', 'diagnostics/reports'],
   // The command runs without Nest. No layer imports it, so it is in no bundle of an application.
-  cli: [...CORE, ...DIAGNOSTICS, 'transactions', ...BACKENDS_WITH_URL, 'mysql2', 'pg', 'redis'],
+  cli: [...CORE, ...DIAGNOSTICS, 'transactions', ...BACKENDS_WITH_URL, 'ioredis', 'mysql2', 'pg', 'redis'],
 
   interop: [...BASE, ...JOBS, ...NEST_PACKAGES, 'cron'],
   ...stack(SERVICE_FILES, [...NEST, 'diagnostics/reports']),

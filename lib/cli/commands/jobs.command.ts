@@ -65,7 +65,7 @@ function formatCells(row: JobRow): string[] {
   const { job, schedule, runs, error } = row;
   return [
     job,
-    schedule ?? NO_VALUE,
+    schedule?.replace(/^every \d+$/, '$& ms') ?? NO_VALUE,
     formatNextRun(row),
     runs.map(({ outcome }) => OUTCOME_SYMBOLS[outcome]).join('') || NO_VALUE,
     runs.at(-1)?.outcome ?? NO_VALUE,

@@ -1,3 +1,4 @@
+import { formatCount } from '../../diagnostics/survey/format.js';
 import type { Finding } from '../../diagnostics/survey/survey.interface.js';
 import { buildFigures, buildVerdict } from '../../diagnostics/survey/views.js';
 import type { Command } from '../command.interface.js';
@@ -39,8 +40,9 @@ export const statusCommand: Command<StatusOutput> = {
         // Without an answer from the backend, the figures would be zeros that nobody has measured.
         if (error === undefined) {
           output.printLine(
-            `Now: ${held.value} held, ${waiting.value} waiting. ` +
-              `Last 5 minutes: ${refused.value} refused, ${failed.value} failed, ${lost.value} lost.`,
+            `Now: ${formatCount(held.value, 'key')} held, ${formatCount(waiting.value, 'caller')} waiting. ` +
+              `Last 5 minutes: ${formatCount(refused.value, 'call')} refused, ${formatCount(failed.value, 'call')} ` +
+              `failed, ${formatCount(lost.value, 'lock')} lost.`,
           );
         }
         for (const { severity, since, sentence, remedy } of verdict.findings) {

@@ -69,7 +69,7 @@ interface TickDetails {
   /** The time of the first tick of a gap. `plannedAt` is the time of its last tick. */
   readonly firstPlannedAt: Date | undefined;
   readonly outcome: TickOutcome;
-  /** For `'skipped'`, whether the earlier run may be hung: it has caused three skips or is over an hour old. */
+  /** For `'skipped'`, whether the earlier run may be hung: it has lasted for three minutes. */
   readonly isRepeatedSkip: boolean;
   /**
    * How long the run lasted, in milliseconds, if that is known. For `'skipped'`, it is how long the earlier run has

@@ -10,6 +10,7 @@ import { countHolders } from '../contract/lock-mode.js';
 import { SharingSet } from '../contract/sharing-set.js';
 import type { LockContext } from '../handles/lock-context.js';
 import type { LockHandle } from '../handles/lock-handle.js';
+import { MIN_ABORTED_WAIT_MS } from '../runtime/refusal-counter.js';
 import type { Runtime } from '../runtime/runtime.js';
 import type { ClaimListener } from './claim.js';
 import { LocalClaim, LocalWaiter } from './local-claim.js';
@@ -363,7 +364,8 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
     const isRefused = isRefusal(waiter, reason, isAborted);
     // `runWithReservation` may retry after a refusal, so it reports the last one itself.
     const isReported = !isRefused || isAborted || request.reservationSequence === undefined;
-    if (isRefused && isReported) refusals.record(this.key, request.operation, startedAt + waitedMs);
+    const isTimeout = isAborted ? waitedMs >= MIN_ABORTED_WAIT_MS : request.waitMs > 0;
+    if (isRefused && isReported) refusals.record(this.key, request.operation, startedAt + waitedMs, isTimeout);
     this.backlog.delete(waiter);
     this.reassignOrRelease(waiter);
     waiter.reject(reason);

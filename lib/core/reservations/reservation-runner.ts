@@ -110,7 +110,7 @@ export class ReservationRunner {
       const { ahead, key = '' } = error;
       if (!sequences.has(key)) throw error.withWaitedMs(clock.now() - startedAt);
       await assertStillReserved(error);
-      runtime.refusals.record(key, request.operation, clock.now());
+      runtime.refusals.record(key, request.operation, clock.now(), request.waitMs > 0);
       const refusal = new LockNotAcquiredError(key, { waitedMs: clock.now() - startedAt, ahead, advice: BUSY_ADVICE });
       this.emitFailure(key, refusal, request, startedAt);
       throw refusal;

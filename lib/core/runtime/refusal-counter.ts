@@ -1,6 +1,9 @@
 /** The number of keys whose refusals are counted separately. */
 export const MAX_REFUSED_KEYS = 1_000;
 
+/** An aborted call counts as a timeout after this wait, because a caller may limit its wait with a signal. */
+export const MIN_ABORTED_WAIT_MS = 1_000;
+
 /** The refused calls of one key. The times are monotonic. */
 export interface KeyRefusals {
   /** The operation of the latest call. */
@@ -8,6 +11,9 @@ export interface KeyRefusals {
   count: number;
   readonly firstAt: number;
   lastAt: number;
+  /** How many of the calls were willing to wait, so that the refusal is a failure and not what they asked for. */
+  timeoutCount: number;
+  lastTimeoutAt: number;
 }
 
 /** The refusals since the last call of `RefusalCounter.take`. */
@@ -24,18 +30,20 @@ export interface RefusalBatch {
 export class RefusalCounter {
   private batch: RefusalBatch | undefined = undefined;
 
-  record(key: string, operation: string | undefined, at: number): void {
+  record(key: string, operation: string | undefined, at: number, isTimeout: boolean): void {
     const batch = (this.batch ??= { byKey: new Map<string, KeyRefusals>(), overflowCount: 0 });
-    const refusals = batch.byKey.get(key);
-    if (refusals !== undefined) {
-      refusals.operation = operation;
-      refusals.count += 1;
-      refusals.lastAt = at;
-    } else if (batch.byKey.size < MAX_REFUSED_KEYS) {
-      batch.byKey.set(key, { operation, count: 1, firstAt: at, lastAt: at });
-    } else {
-      batch.overflowCount += 1;
+    let refusals = batch.byKey.get(key);
+    if (refusals === undefined) {
+      if (batch.byKey.size >= MAX_REFUSED_KEYS) return void (batch.overflowCount += 1);
+      refusals = { operation, count: 0, firstAt: at, lastAt: at, timeoutCount: 0, lastTimeoutAt: -Infinity };
+      batch.byKey.set(key, refusals);
     }
+    refusals.operation = operation;
+    refusals.count += 1;
+    refusals.lastAt = at;
+    if (!isTimeout) return;
+    refusals.timeoutCount += 1;
+    refusals.lastTimeoutAt = at;
   }
 
   /** Returns the refusals since the last call, or undefined if there were none. */

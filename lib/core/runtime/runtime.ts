@@ -53,7 +53,10 @@ export interface LeaderFailure {
   readonly at: number;
 }
 
-/** The calls that have failed because of the backend, and the error and the monotonic time of the latest. */
+/**
+ * The calls that have failed because of the backend or of the fence of their transaction, and the error and the
+ * monotonic time of the latest.
+ */
 export interface FailedCalls {
   readonly count: number;
   readonly lastError: unknown;
@@ -162,8 +165,12 @@ export class Runtime {
 
   /** Counts a call that fails because of this error of the backend, and returns the error for the caller. */
   failCall(key: string, error: unknown): LockError {
-    this.failures = { count: (this.failures?.count ?? 0) + 1, lastError: error, lastAt: this.clock.now() };
+    this.recordFailedCall(error);
     return wrapBackendError(error, { key, backend: this.backend.name });
+  }
+
+  recordFailedCall(error: unknown): void {
+    this.failures = { count: (this.failures?.count ?? 0) + 1, lastError: error, lastAt: this.clock.now() };
   }
 
   recordLeaderFailure(failure: LeaderFailure): void {

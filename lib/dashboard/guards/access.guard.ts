@@ -33,7 +33,7 @@ export async function createAccessConfig(
   decorators: LockDashboardExtras['decorators'],
   moduleRef: ModuleRef,
 ): Promise<AccessConfig> {
-  validateDashboardOptions(options, decorators);
+  validateDashboardOptions(options);
   const { guard, hosts = [] } = options;
   return {
     hosts: hosts.map(parseHostName),

@@ -8,11 +8,11 @@ const PLOT_HEIGHT = 40;
 
 /** A figure with `isCount` counts events in five minutes. The others are current values. */
 const FIGURES = [
-  { name: 'held', title: 'Held', isCount: false },
-  { name: 'waiting', title: 'Waiting', isCount: false },
-  { name: 'refused', title: 'Refused', isCount: true },
-  { name: 'failed', title: 'Failed', isCount: true },
-  { name: 'lost', title: 'Lost', isCount: true },
+  { name: 'held', title: 'Held', unit: 'key', isCount: false },
+  { name: 'waiting', title: 'Waiting', unit: 'caller', isCount: false },
+  { name: 'refused', title: 'Refused', unit: 'call', isCount: true },
+  { name: 'failed', title: 'Failed', unit: 'call', isCount: true },
+  { name: 'lost', title: 'Lost', unit: 'lock', isCount: true },
 ];
 
 const CIRCLE = 'M12 2.5a9.5 9.5 0 1 0 0 19a9.5 9.5 0 0 0 0-19z';
@@ -161,15 +161,15 @@ function renderVerdict(level, headline, details, problemCount) {
   document.title = level === 'ok' ? 'Locks' : `(${problemCount === 0 ? '?' : problemCount}) Locks`;
   getElement('state').dataset.state = level;
   render('state-icon', createIcon(level));
-  render('headline', headline);
+  render('headline', ...buildSentence(headline));
   render('gaps', ...details.map((sentence) => createElement('li', {}, ...buildSentence(sentence))));
 }
 
-function buildFigure({ isCount, name, title }, { points, value }) {
+function buildFigure({ isCount, name, title, unit }, { points, value }) {
   const peak = Math.max(isCount ? 0 : value, ...points);
   const label = isCount
-    ? `${title}: ${formatNumber(value)} in five minutes, at most ${formatNumber(peak)} in 10 s`
-    : `${title}: ${formatNumber(value)} now, at most ${formatNumber(peak)} in five minutes`;
+    ? `${title}: ${formatCount(value, unit)} in five minutes, at most ${formatNumber(peak)} in 10 s`
+    : `${title}: ${formatCount(value, unit)} now, at most ${formatNumber(peak)} in five minutes`;
   const peakText = peak === 0 ? '' : `max ${formatNumber(peak)}${isCount ? ' in 10 s' : ''}`;
   // The scale starts at 0, and leaves room for the width of the line.
   const heights = points.map((point) => (point / Math.max(1, peak)) * (PLOT_HEIGHT - 2));
@@ -193,7 +193,12 @@ function buildFigure({ isCount, name, title }, { points, value }) {
       createElement('h2', {}, title),
       span('muted', isCount ? 'last 5 min' : 'now'),
     ),
-    createElement('div', { class: 'spread' }, span('value', formatNumber(value)), span('muted', peakText)),
+    createElement(
+      'div',
+      { class: 'spread' },
+      span('', span('value', formatNumber(value)), ` ${unit}${value === 1 ? '' : 's'}`),
+      span('muted', peakText),
+    ),
     plot,
     createElement('div', { class: 'spread axis', 'aria-hidden': 'true' }, span('', '5 min ago'), span('', 'now')),
   );
@@ -231,7 +236,7 @@ function buildFinding({ id, isHanging, keys, remedy, sentence, service, severity
     ),
     createElement('strong', {}, ...buildSentence(sentence), formatServiceSuffix(service)),
     createElement('p', {}, ...buildSentence(remedy)),
-    isHanging && keys.length === 1 ? createReleaseButton({ service, key: keys[0], isHanging }) : '',
+    isHanging && keys.length === 1 ? createReleaseButton({ service, key: keys[0] }) : '',
   );
 }
 
@@ -287,15 +292,15 @@ function buildKeysTable(rows) {
     createName(
       severity,
       createKeyLink(service, key),
-      isHanging ? span('badge', severity === 'critical' ? 'hangs' : 'may hang') : '',
+      isHanging ? span('badge', 'may hang') : '',
       formatServiceSuffix(service),
     );
   return createTable(rows, ({ key, service }) => JSON.stringify([service, key]), [
     ['Key', 'plain wide', buildName],
     ['Held by', 'plain wide', ({ holder }) => (holder === undefined ? '' : span('', ...buildCaller(holder)))],
     ['For', 'number', ({ holder }) => formatDuration(holder?.durationMs)],
-    ['Waiting', 'number', ({ waiters }) => (waiters === 0 ? '' : formatNumber(waiters))],
-    ['Refused', 'number', ({ refused }) => (refused === 0 ? '' : formatNumber(refused))],
+    ['Waiting', 'number', ({ waiters }) => (waiters === 0 ? '' : formatCount(waiters, 'caller'))],
+    ['Refused', 'number', ({ refused }) => (refused === 0 ? '' : formatCount(refused, 'call'))],
     ['Action', 'action', (row) => (row.holder?.canRelease ? createReleaseButton(row, row.holder.claim) : '')],
   ]);
 }
@@ -319,7 +324,7 @@ function buildJobsTable(rows) {
         blockedKey === undefined
           ? createElement('span', { class: 'key', title: escapeInvisible(job) }, escapeInvisible(job))
           : createKeyLink(service, blockedKey),
-        span('detail', `${escapeInvisible(schedule ?? '')}${formatServiceSuffix(service)}`),
+        span('detail', `${formatSchedule(schedule ?? '')}${formatServiceSuffix(service)}`),
       ),
     );
   return createTable(rows, ({ job, service }) => JSON.stringify([service, job]), [
@@ -328,6 +333,10 @@ function buildJobsTable(rows) {
     ['Last runs', 'plain', ({ runs }) => (runs.length === 0 ? '' : buildStrip(runs))],
     ['Latest run', 'plain wide', buildLatestRun],
   ]);
+}
+
+function formatSchedule(schedule) {
+  return escapeInvisible(schedule).replace(/^every \d+$/, '$& ms');
 }
 
 function buildNextRun({ isOverdue, nextRunAt }) {
@@ -376,7 +385,7 @@ function buildLatestRun({ error, runs }) {
 
 function buildProcessesTable(rows) {
   if (rows.length === 0) return createEmptyText('No process has reported recently.');
-  const buildName = ({ application = '', name, namespace, service, state: processState, version }) => {
+  const buildName = ({ application = '', id, name, namespace, service, state: processState, version }) => {
     const details = [application, namespace, `nestjs-locked ${version}`].filter(Boolean).join(' · ');
     const title = span(
       'process',
@@ -385,7 +394,7 @@ function buildProcessesTable(rows) {
       processState === 'working' ? '' : span('badge', processState),
     );
     return createName(
-      processState === 'silent' ? 'notice' : undefined,
+      state.findings.find((finding) => finding.id === `silent-process:${id}`)?.severity,
       span('lines', title, span('detail', escapeInvisible(details))),
     );
   };
@@ -416,9 +425,8 @@ function formatServiceSuffix(service) {
 // Force-releasing a key.
 
 /** @param claim The claim to release. A finding names none, so its button is for the holder that can be released. */
-function createReleaseButton({ isHanging, key, service }, claim) {
+function createReleaseButton({ key, service }, claim) {
   const attributes = {
-    class: isHanging ? 'danger' : '',
     title: escapeInvisible(key),
     'data-service': service,
     'data-key': key,

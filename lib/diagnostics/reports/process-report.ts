@@ -56,16 +56,18 @@ export interface ProcessReport {
    */
   readonly holding: readonly HoldingCaller[];
   /**
-   * The latest streak of each key that was refused in the last five minutes. The longest streak that has not ended
-   * comes first. Otherwise, the order is by the last refusal, the latest first.
+   * The latest streak of each key that was refused in the last five minutes. Streaks with a recent timeout come first,
+   * and then the longest that have not ended. Otherwise, the order is by the last refusal, the latest first.
    */
   readonly refusals: readonly ReportedRefusal[];
   /** How many entries are missing from each list because of a limit. Leader candidates are not counted. */
   readonly omitted: { readonly waiting: number; readonly holding: number; readonly refusals: number };
   readonly activity: Activity;
+  /** For how long the process had made calls without a break, up to its last one. */
+  readonly activeMs: number;
   /** The locks that the process has lost in the last five minutes, the latest first. */
   readonly losses: readonly ReportedLoss[];
-  /** How many locks were lost in the last five minutes with the reason `'lease-expired'` or `'not-found'`. */
+  /** How many locks were lost in the last five minutes, apart from forced releases. */
   readonly lossCount: number;
   /**
    * The number of long pauses of the process in the last five minutes, and the duration of the longest. A pause counts
@@ -138,6 +140,8 @@ export interface ReportedRefusal {
   readonly count: number;
   readonly firstAgoMs: number;
   readonly lastAgoMs: number;
+  /** The calls among them that were willing to wait, if there are any. */
+  readonly timeouts?: { readonly count: number; readonly lastAgoMs: number };
 }
 
 /**

@@ -91,6 +91,8 @@ export class ProcessReporter {
   private lastResponseCount = 0;
   /** Whether a call has failed or was refused, or a lock was lost, since the last report. */
   private hasNewEvents = false;
+  /** The latest period in which the backend has responded at least once for each report. */
+  private activePeriod = { since: 0, until: 0, responseCount: 0 };
   /** The number of failed calls that the polls have counted. */
   private failedCallCount = 0;
   /** How long the backend took to store each of the last two reports. */
@@ -171,7 +173,7 @@ export class ProcessReporter {
 
   /**
    * Whether the service has had a lock, a response or an event since its last report. The key of a finished tick does
-   * not count, because a job keeps it locked until the next tick. Other keys that `minHoldMs` keeps locked do count:
+   * not count, because a job keeps it locked for minutes. Other keys that `minHoldMs` keeps locked do count:
    * without a report, a reader could not tell them from keys whose holder hangs.
    */
   private get isWorking(): boolean {
@@ -188,6 +190,11 @@ export class ProcessReporter {
     if (count > this.failedCallCount || newLosses.length > 0) this.hasNewEvents = true;
     this.failedCallCount = count;
     this.recordRefusals(now);
+    const { responseCount } = this.source.runtime;
+    const { since, until, responseCount: previousCount } = this.activePeriod;
+    if (responseCount === previousCount) return;
+    const continues = previousCount > 0 && now - until <= POLLS_PER_REPORT * POLL_INTERVAL_MS;
+    this.activePeriod = { since: continues ? since : now, until: now, responseCount };
   }
 
   /** Logs and returns the losses since the last call. */
@@ -294,8 +301,9 @@ export class ProcessReporter {
         refusals: this.refusals.size - refusals.length,
       },
       activity: this.activity.toActivity(now),
+      activeMs: Math.round(this.activePeriod.until - this.activePeriod.since),
       losses: recentLosses.slice(0, MAX_ENTRIES).map(({ at, ...loss }) => ({ ...loss, agoMs: Math.round(now - at) })),
-      lossCount: recentLosses.filter(({ reason }) => reason === 'lease-expired' || reason === 'not-found').length,
+      lossCount: recentLosses.filter(({ reason }) => reason !== 'forced').length,
       pauses: {
         count: this.pauses.length,
         longestMs: Math.round(Math.max(0, ...this.pauses.map(({ ms }) => ms))),

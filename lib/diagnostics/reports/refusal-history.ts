@@ -29,7 +29,7 @@ export class RefusalHistory {
       const quietMs = refusals.firstAt - (streak?.lastAt ?? -Infinity);
       needsEarlyReport ||= quietMs >= EARLY_REPORT_AFTER_QUIET_MS;
       if (streak === undefined || quietMs >= STREAK_TIMEOUT_MS) this.streaks.set(key, refusals);
-      else this.streaks.set(key, { ...refusals, firstAt: streak.firstAt, count: streak.count + refusals.count });
+      else this.streaks.set(key, extendStreak(streak, refusals));
     }
     const excess = Math.max(0, this.streaks.size - MAX_REFUSED_KEYS);
     if (excess > 0) this.streaks = new Map(this.rank(now).slice(0, MAX_REFUSED_KEYS));
@@ -46,22 +46,36 @@ export class RefusalHistory {
   list(now: number, limit: number): ReportedRefusal[] {
     return this.rank(now)
       .slice(0, limit)
-      .map(([key, { operation, count, firstAt, lastAt }]) => ({
+      .map(([key, { operation, count, firstAt, lastAt, timeoutCount, lastTimeoutAt }]) => ({
         key,
         operation,
         count,
         firstAgoMs: Math.round(now - firstAt),
         lastAgoMs: Math.round(now - lastAt),
+        ...(timeoutCount > 0 && { timeouts: { count: timeoutCount, lastAgoMs: Math.round(now - lastTimeoutAt) } }),
       }));
   }
 
   /**
-   * Sorts the streaks by their length, because a holder that hangs causes a long one. A streak that has ended counts as
-   * empty, so that it cannot displace a current one.
+   * Sorts the streaks with a recent timeout first, and then by their length, because a holder that hangs causes a long
+   * one. A streak that has ended counts as empty, so that it cannot displace a current one.
    */
   private rank(now: number): [string, KeyRefusals][] {
     const getLengthMs = ({ firstAt, lastAt }: KeyRefusals): number =>
       now - lastAt < STREAK_TIMEOUT_MS ? lastAt - firstAt : 0;
-    return [...this.streaks].toSorted(([, a], [, b]) => getLengthMs(b) - getLengthMs(a) || b.lastAt - a.lastAt);
+    const countTimeout = ({ lastTimeoutAt }: KeyRefusals): number => Number(now - lastTimeoutAt < STREAK_TIMEOUT_MS);
+    return [...this.streaks].toSorted(
+      ([, a], [, b]) => countTimeout(b) - countTimeout(a) || getLengthMs(b) - getLengthMs(a) || b.lastAt - a.lastAt,
+    );
   }
+}
+
+function extendStreak(streak: KeyRefusals, next: KeyRefusals): KeyRefusals {
+  return {
+    ...next,
+    firstAt: streak.firstAt,
+    count: streak.count + next.count,
+    timeoutCount: streak.timeoutCount + next.timeoutCount,
+    lastTimeoutAt: Math.max(streak.lastTimeoutAt, next.lastTimeoutAt),
+  };
 }

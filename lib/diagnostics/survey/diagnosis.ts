@@ -3,11 +3,9 @@ import {
   detectFailedCalls,
   detectSlowBackend,
   detectUnavailableBackend,
-  detectUnexplainedLosses,
 } from './rules/backend.rules.js';
 import { detectDeadlocks } from './rules/deadlock.rules.js';
 import {
-  detectCrashedRuns,
   detectFutureCursors,
   detectLongRuns,
   detectOverdueJobs,
@@ -16,9 +14,10 @@ import {
   detectSharedJobs,
   detectUnsuccessfulRuns,
 } from './rules/job.rules.js';
-import { detectHangingHolders, detectLongQueues, detectRefusingHolders } from './rules/key.rules.js';
+import { detectBlockedKeys } from './rules/key.rules.js';
 import {
   detectFailedLeaders,
+  detectLostLocks,
   detectNamespaceMismatch,
   detectPauses,
   detectSilentProcesses,
@@ -28,21 +27,22 @@ import type { Problem, Rule } from './rules/rule.interface.js';
 import type { Snapshot } from './snapshot.interface.js';
 import type { Finding, Severity } from './survey.interface.js';
 
-/** The rules. Within one severity, their findings are shown in this order, so a cause comes before its effects. */
+/**
+ * A warning needs a harm, such as calls that have failed, and a duration alone is a notice until it has lasted for
+ * minutes. Within one severity, the findings are shown in this order, so a cause comes before its effects.
+ */
 const RULES: readonly Rule[] = [
   detectUnavailableBackend,
   detectDataLoss,
   detectDeadlocks,
   detectSilentProcesses,
   detectNamespaceMismatch,
-  detectRepeatedSkips,
-  detectPauses,
   detectFailedCalls,
+  detectLostLocks,
+  detectRepeatedSkips,
+  detectBlockedKeys,
+  detectPauses,
   detectSlowBackend,
-  detectHangingHolders,
-  detectRefusingHolders,
-  detectLongQueues,
-  detectUnexplainedLosses,
   detectFailedLeaders,
   detectFutureCursors,
   detectScheduleConflicts,
@@ -50,7 +50,6 @@ const RULES: readonly Rule[] = [
   detectUnsuccessfulRuns,
   detectSharedJobs,
   detectVersionMismatch,
-  detectCrashedRuns,
   detectOverdueJobs,
 ];
 
@@ -70,12 +69,10 @@ export function compareSeverity(
 /**
  * Returns the problems of a lock service, most urgent first. A finding about keys is omitted if earlier findings
  * already cover all of them, unless it is about a job.
- *
- * @param history The snapshots of the last few seconds, oldest first. They show how fast a queue drains.
  */
-export function diagnose(current: Snapshot, history: readonly Snapshot[] = []): readonly Finding[] {
+export function diagnose(current: Snapshot): readonly Finding[] {
   const coveredKeys = new Set<string>();
-  return RULES.flatMap((rule) => rule(current, history))
+  return RULES.flatMap((rule) => rule(current))
     .map((problem) => createFinding(problem, current.now))
     .toSorted(compareSeverity)
     .filter(({ job, keys }) => {

@@ -2,7 +2,6 @@ import type { TickOutcome } from '../../core/api/lock-event.interface.js';
 import { parseProcessInfo, type ProcessInfo } from '../../core/api/process-info.js';
 import { getClaimName, type LockBackend } from '../../core/contract/lock-backend.interface.js';
 import {
-  areSkipsRepeated,
   getRunRecordName,
   HEARTBEAT_TIMEOUT_MS,
   JOB_PREFIX,
@@ -15,6 +14,7 @@ import {
   type RunEntry,
   TRAIL_LETTERS,
 } from '../../jobs/records/job-record.js';
+import { LONG_HOLD_MS } from './report-queries.js';
 
 /** The status of one run of a job, or of consecutive ticks that did not run, at the time of a scan. */
 export interface RunSnapshot extends Omit<OutcomeEntry, 'outcome' | 'process'> {
@@ -35,7 +35,7 @@ export interface JobSnapshot extends Pick<
   readonly runs: readonly RunSnapshot[];
 }
 
-/** A run that is still in progress, and has made its job skip repeatedly. */
+/** A run that is still in progress, and makes its job skip its ticks. */
 export interface SkipSnapshot {
   readonly job: string;
   /** The name of the run's claim on the key of `@WithoutOverlapping` (see `getClaimName`), if it has one. */
@@ -43,7 +43,7 @@ export interface SkipSnapshot {
   /** How many skips the run has caused, as far as the record of the job goes back. */
   readonly count: number;
   /** When the run started. */
-  readonly since?: number | undefined;
+  readonly since: number;
   readonly process?: ProcessInfo | undefined;
 }
 
@@ -91,7 +91,7 @@ export async function readJobRuns(backend: LockBackend): Promise<JobsSnapshot> {
   const skips: SkipSnapshot[] = [];
   for (const job of jobs) {
     const skip = await findSkips(job, backend);
-    if (skip !== undefined && areSkipsRepeated(skip, now)) skips.push(skip);
+    if (skip !== undefined && now - skip.since >= LONG_HOLD_MS) skips.push(skip);
   }
   return { jobs: jobs.toSorted(compareJobNames), skips: skips.toSorted(compareJobNames), unreadableJobCount };
 }

@@ -115,6 +115,18 @@ export class LockScanner {
     return this.history.at(-1) ?? this.createSnapshot(false);
   }
 
+  /** Returns whether a key was free when its queue was last read. The list of keys may be older than that. */
+  isKnownToBeFree(key: string): boolean {
+    const queue = this.queues.get(key);
+    return queue !== undefined && queue.holders.length + queue.waiters.length === 0;
+  }
+
+  /** Counts the listed keys with this prefix that are not known to be free. */
+  countLockedKeys(prefix = ''): number {
+    const isStale = (key: string): boolean => key.startsWith(prefix) && this.isKnownToBeFree(key) && this.keys.has(key);
+    return this.keys.find(prefix, 0).count - [...this.queues.keys()].filter(isStale).length;
+  }
+
   /** Forces the next `refresh` to start a scan, so that a viewer sees a change that was just made. */
   invalidate(): void {
     this.lastScan = { ...this.lastScan, endedAt: -Infinity };
@@ -197,7 +209,7 @@ export class LockScanner {
     // After a break between two scans, a finding with the same ID may be about a new incident.
     const earlierFindings = snapshot.at - previous.at < BREAK_MS ? this.findings : [];
     const sinceById = new Map(earlierFindings.map(({ id, since }) => [id, since]));
-    this.findings = diagnose(snapshot, history).map((finding) => ({
+    this.findings = diagnose(snapshot).map((finding) => ({
       ...finding,
       since: Math.min(finding.since, sinceById.get(finding.id) ?? Infinity),
     }));

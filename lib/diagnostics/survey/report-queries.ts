@@ -3,12 +3,15 @@ import {
   HISTORY_WINDOW_MS,
   type HoldingCaller,
   type ProcessSnapshot,
+  type ReportedLoss,
   SILENT_AFTER_MS,
 } from '../reports/process-report.js';
 import type { Snapshot } from './snapshot.interface.js';
 
-/** A hold counts as long after this time. It is a problem only if other callers wait or are refused. */
+/** A hold counts as long after this time. It is a notice if other callers wait or are refused. */
 export const LONG_HOLD_MS = 5_000;
+/** Failed calls are a warning until none has failed for this long. */
+export const FAILED_CALLS_WARNING_MS = 60_000;
 /** A `waiting` list with fewer entries than this cannot have been truncated, because a report has room for more. */
 const MIN_TRUNCATED_LIST_LENGTH = 10;
 
@@ -32,6 +35,11 @@ export function isLive({ ageMs, state }: ProcessSnapshot): boolean {
 
 export function isLivePeer(report: ProcessSnapshot): boolean {
   return isInSameNamespace(report) && isLive(report);
+}
+
+/** Returns whether the backend no longer had a claim although its process was running and renewing it on time. */
+export function isLostByBackend({ reason, lateMs }: ReportedLoss): boolean {
+  return reason === 'not-found' && lateMs < 1_000;
 }
 
 export function isSameProcess(a: ProcessInfo, b: ProcessInfo | undefined): boolean {
@@ -104,19 +112,31 @@ export interface Refusals {
   readonly count: number;
   readonly firstAgoMs: number;
   readonly lastAgoMs: number;
+  /** How many of the calls were willing to wait. */
+  readonly timeoutCount: number;
+  /** Infinity if there was no timeout. */
+  readonly lastTimeoutAgoMs: number;
 }
 
 /** Returns the refusals that the processes of this namespace have reported, by key. */
 export function sumRefusals(processes: readonly ProcessSnapshot[]): ReadonlyMap<string, Refusals> {
   const sums = new Map<string, Refusals>();
   for (const { ageMs, refusals } of processes.filter(isInSameNamespace)) {
-    for (const { count, firstAgoMs, key, lastAgoMs } of refusals) {
+    for (const { count, firstAgoMs, key, lastAgoMs, timeouts } of refusals) {
       if (lastAgoMs + ageMs >= HISTORY_WINDOW_MS) continue;
-      const sum = sums.get(key) ?? { count: 0, firstAgoMs: 0, lastAgoMs: Infinity };
+      const sum = sums.get(key) ?? {
+        count: 0,
+        firstAgoMs: 0,
+        lastAgoMs: Infinity,
+        timeoutCount: 0,
+        lastTimeoutAgoMs: Infinity,
+      };
       sums.set(key, {
         count: sum.count + count,
         firstAgoMs: Math.max(sum.firstAgoMs, firstAgoMs + ageMs),
         lastAgoMs: Math.min(sum.lastAgoMs, lastAgoMs + ageMs),
+        timeoutCount: sum.timeoutCount + (timeouts?.count ?? 0),
+        lastTimeoutAgoMs: Math.min(sum.lastTimeoutAgoMs, (timeouts?.lastAgoMs ?? Infinity) + ageMs),
       });
     }
   }

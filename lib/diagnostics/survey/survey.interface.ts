@@ -12,7 +12,7 @@ export type Severity = 'critical' | 'warning' | 'notice';
 export interface Finding {
   /** The kind and the subject of the problem. It stays the same for as long as the problem lasts. */
   readonly id: string;
-  /** The type of the problem, such as `'deadlock'` or `'hanging-holder'`. */
+  /** The type of the problem, such as `'deadlock'` or `'long-hold'`. */
   readonly kind: string;
   readonly severity: Severity;
   /** When the problem began, or else when it was first seen. */

@@ -4,7 +4,7 @@ import { TRAIL_LETTERS } from '../../jobs/records/job-record.js';
 import { BUCKET_COUNT, BUCKET_MS, type FigureName, type ProcessSnapshot } from '../reports/process-report.js';
 import type { CachedQueue } from './cached-queue.js';
 import { compareSeverity } from './diagnosis.js';
-import { formatCount, formatProcessName } from './format.js';
+import { formatAsCode, formatCount, formatProcessName } from './format.js';
 import { isOverdue, type JobSnapshot } from './job-runs.js';
 import type { LockScanner } from './lock-scanner.js';
 import {
@@ -39,10 +39,13 @@ export function buildVerdict(scanners: readonly LockScanner[]): Verdict {
   const gaps = scanners.flatMap(({ gaps: ownGaps, name }) =>
     ownGaps.map((gap) => (scanners.length > 1 ? { ...gap, sentence: `Service ${name}: ${gap.sentence}` } : gap)),
   );
-  const problemCount = findings.filter(({ severity }) => severity !== 'notice').length;
-  if (problemCount > 0) {
-    const state = findings[0]?.severity === 'critical' ? 'critical' : 'warning';
-    return { state, headline: `${formatCount(problemCount, 'problem')}.`, findings, gaps };
+  const [worst, ...others] = findings.filter(({ severity }) => severity !== 'notice');
+  if (worst !== undefined) {
+    const state = worst.severity === 'critical' ? 'critical' : 'warning';
+    const subject = worst.job ?? worst.keys[0];
+    const title = `${worst.kind.replaceAll('-', ' ')}${subject === undefined ? '' : ` (${formatAsCode(subject)})`}`;
+    const countText = others.length === 0 ? '1 problem:' : `${formatCount(others.length + 1, 'problem')}. The worst:`;
+    return { state, headline: `${countText} ${title}.`, findings, gaps };
   }
   if (gaps.length > 0) {
     return {
@@ -57,7 +60,7 @@ export function buildVerdict(scanners: readonly LockScanner[]): Verdict {
     const headline = 'Nothing is stored here. The application is idle, or it uses another prefix or table.';
     return { state: 'ok', headline, findings, gaps };
   }
-  const keyCount = scanners.reduce((sum, { keys }) => sum + keys.size, 0);
+  const keyCount = scanners.reduce((sum, scanner) => sum + scanner.countLockedKeys(), 0);
   const prefix = scanners.some(({ keys }) => keys.isTruncated) ? 'More than ' : '';
   return {
     state: 'ok',
@@ -176,12 +179,12 @@ export function buildKeyRows(
     }))
     .toSorted(compareKeyRows)
     .map(({ key }) => key);
-  const listed = keys.find(prefix, limit);
-  const shownKeys = [...new Set([...watchedKeys, ...listed.keys])].slice(0, limit);
+  const listedKeys = keys.find(prefix, limit).keys.filter((key) => !scanner.isKnownToBeFree(key));
+  const shownKeys = [...new Set([...watchedKeys, ...listedKeys])].slice(0, limit);
   // Also count the watched keys that are missing from `keys`. That list may be a few seconds older than the queues.
   const unlistedKeys = watchedKeys.filter((key) => !keys.has(key));
   const rows = shownKeys.map((key) => buildKeyRow(scanner, key)).toSorted(compareKeyRows);
-  return { rows, matching: listed.count + unlistedKeys.length };
+  return { rows, matching: scanner.countLockedKeys(prefix) + unlistedKeys.length };
 }
 
 type KeyRank = Pick<KeyRow, 'key' | 'severity' | 'waiters' | 'refused'>;

@@ -3,7 +3,7 @@ import { parseProcessInfo, type ProcessInfo } from '../../core/api/process-info.
 import type { QueueEntry } from '../../core/contract/lock-backend.interface.js';
 import type { LockManager } from '../../core/lock-manager.js';
 import { formatDuration } from '../../errors/messages.js';
-import { areSkipsRepeated, REPEATED_SKIP_COUNT } from '../records/job-record.js';
+import { BLOCKING_WARNING_MS } from '../records/job-record.js';
 import { HANGING_RUN_REMEDY, SHARED_NAME_REMEDY } from '../records/job.messages.js';
 
 /** A tick that only this replica has skipped. */
@@ -23,8 +23,8 @@ export type BlockingRun = Pick<QueueEntry, 'id' | 'since' | 'process'>;
 
 /**
  * Reports the skipped ticks of one job. A single skip is normal, but a run that hangs makes the job skip for ever. So
- * the monitor counts the skips that each run causes, and warns at 3, 6, 12 and so on. It also warns at the first two
- * skips if the run is older than an hour.
+ * the monitor counts the skips that each run causes, and warns once the run is older than
+ * `BLOCKING_WARNING_MS`, at the counts 1, 2, 4, 8 and so on.
  */
 export class SkipMonitor {
   /** The last run that caused a skip in this process, and its count. */
@@ -51,7 +51,7 @@ export class SkipMonitor {
     const since = holder?.since;
     const ranMs = since && Math.max(0, clock.wall() - since);
     const count = holder === undefined ? 0 : this.countSkip(holder, tick);
-    const isRepeatedSkip = areSkipsRepeated({ count, since }, clock.wall());
+    const isRepeatedSkip = (ranMs ?? 0) >= BLOCKING_WARNING_MS;
     events.emit({
       type: 'tick',
       key: tick?.key ?? job,
@@ -97,7 +97,7 @@ export class SkipMonitor {
   }
 }
 
-/** Returns whether the count is 1, 2, 3, 6, 12 and so on, so that a frequent job does not flood the log. */
+/** Returns whether the count is 1, 2, 4, 8 and so on, so that a frequent job does not flood the log. */
 function isWarningDue(count: number): boolean {
-  return count < REPEATED_SKIP_COUNT || Number.isInteger(Math.log2(count / REPEATED_SKIP_COUNT));
+  return Number.isInteger(Math.log2(count));
 }

@@ -77,10 +77,8 @@ export const HEARTBEAT_TIMEOUT_MS = 30_000;
 export const MAX_CATCH_UP_MS = 7 * 86_400_000;
 /** The longest name of a job, in bytes. The names of its records and the keys of its ticks contain that name. */
 export const MAX_JOB_NAME_BYTES = 800;
-/** A run that has caused this many skips may hang. */
-export const REPEATED_SKIP_COUNT = 3;
-/** A run that is older than this may hang even if it has caused only one skip, because its job may tick rarely. */
-export const LONG_RUN_MS = 3_600_000;
+/** A run or a hold that blocks others may hang if it lasts this long. Before that, it is only slow. */
+export const BLOCKING_WARNING_MS = 180_000;
 const DAY_MS = 86_400_000;
 /** The time to live of a record. */
 export const RECORD_TTL_MS = { removed: DAY_MS, normal: 35 * DAY_MS, rare: 400 * DAY_MS };
@@ -161,14 +159,6 @@ export interface OutcomeEntry extends RunEntry {
   readonly isReplaced?: boolean | undefined;
   /** Set if the entry stands for several consecutive ticks. `tick` is then the last of them. */
   readonly gap?: { readonly firstTick: number; readonly count: number } | undefined;
-}
-
-/** Returns whether the skips of a run count as repeated at the time `now`, which means that the run may hang. */
-export function areSkipsRepeated(
-  { count, since }: { readonly count: number; readonly since?: number | undefined },
-  now: number,
-): boolean {
-  return count >= REPEATED_SKIP_COUNT || (since !== undefined && now - since > LONG_RUN_MS);
 }
 
 /** Returns whether a replica has accounted for ticks that are far in the future, so that the job does not run. */

@@ -2,13 +2,14 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
-import { type INestApplication, Injectable, Module } from '@nestjs/common';
+import { type INestApplication, Module } from '@nestjs/common';
 import { metrics } from '@opentelemetry/api';
 import { PrometheusExporter } from '@opentelemetry/exporter-prometheus';
 import { MeterProvider } from '@opentelemetry/sdk-metrics';
-import { JobScheduler, LockModule, LockService, WithoutOverlapping } from 'nestjs-locked';
+import { JobScheduler, LockModule, LockService } from 'nestjs-locked';
 import { LockTelemetryModule } from 'nestjs-locked/opentelemetry';
 import { RedisBackend } from 'nestjs-locked/redis';
+import { SkipMonitor } from '../../../lib/jobs/engine/skip-monitor.js';
 import { startApp } from '../../support/apps.js';
 import { findFreePort } from '../../support/free-port.js';
 import { type PrometheusServer, startPrometheus } from '../../support/prometheus-server.js';
@@ -20,15 +21,6 @@ const RULES = readFileSync(join(import.meta.dirname, '../../../sample/08-observa
   /^ +for: .*\n/gm,
   '',
 );
-
-@Injectable()
-class Jobs {
-  /** The test calls it, in place of the schedule. */
-  @WithoutOverlapping()
-  async importOrders(): Promise<void> {
-    await new Promise(() => undefined);
-  }
-}
 
 describe('the alert rules', () => {
   let redis: RedisServer;
@@ -55,7 +47,6 @@ describe('the alert rules', () => {
     const backend = new RedisBackend({ url: redis.url, onWarning: () => undefined });
     @Module({
       imports: [LockModule.forRoot({ backend, drainMs: 100 }), LockTelemetryModule.forRoot()],
-      providers: [Jobs],
     })
     class AppModule {}
     app = await startApp({ imports: [AppModule] });
@@ -76,10 +67,11 @@ describe('the alert rules', () => {
     await fires('LockHolderHangs');
     expect(await prometheus.alerts()).toEqual(['LockHolderHangs']);
 
-    const jobs = app.get(Jobs);
-    void jobs.importOrders().catch(() => undefined);
-    await until('the job hangs', async () => (await locks.inspect('Jobs.importOrders')).holders.length === 1);
-    for (let skips = 0; skips < 3; skips += 1) await jobs.importOrders();
+    // The monitor gets a run that has been blocking its job for ten minutes.
+    const logger = { log: () => undefined, warn: () => undefined };
+    const monitor = new SkipMonitor(locks, { name: 'import', operation: 'Orders.import' }, logger);
+    for (let skips = 0; skips < 3; skips += 1)
+      monitor.reportSkip(undefined, { id: 'run', since: Date.now() - 600_000 });
     await fires('JobDidNotRun');
 
     // The alert is listed once for each job and outcome.

@@ -58,7 +58,7 @@ describe.each(Object.keys(PLATFORMS) as (keyof typeof PLATFORMS)[])('access on %
     const imports = [
       LockModule.forRoot(),
       LockDashboardModule.forRoot({ decorators: [Public()], guard: basicAuth({ user: 'ops', password: PASSWORD }) }),
-      LockDashboardModule.forRoot({ path: 'other' }),
+      LockDashboardModule.forRoot({ path: 'other', insecure: true }),
     ];
     const { url } = await startApp(
       { imports },
@@ -101,12 +101,6 @@ describe.each(Object.keys(PLATFORMS) as (keyof typeof PLATFORMS)[])('access on %
 describe('the decorators option', () => {
   const start = (dashboard: ReturnType<typeof LockDashboardModule.forRoot>): Promise<unknown> =>
     startApp({ imports: [LockModule.forRoot(), dashboard] });
-
-  it('needs a guard or insecure in every environment', async () => {
-    const decorators = [Public()];
-    await expect(start(LockDashboardModule.forRoot({ decorators }))).rejects.toThrow('needs a guard with decorators');
-    await expect(start(LockDashboardModule.forRoot({ decorators, insecure: true }))).resolves.toBeDefined();
-  });
 
   it('must be an array next to useFactory', async () => {
     const useFactory = (): object => ({ decorators: [Public()] });

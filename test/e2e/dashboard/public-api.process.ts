@@ -21,7 +21,7 @@ const onceIn10Minutes = { ttl: 600_000, limit: 1 };
   imports: [
     ThrottlerModule.forRoot([onceIn10Minutes, { name: 'burst', ...onceIn10Minutes }]),
     LockModule.forRoot(),
-    LockDashboardModule.forRoot(),
+    LockDashboardModule.forRoot({ insecure: true }),
   ],
   controllers: [OrdersController],
   providers: [{ provide: APP_GUARD, useClass: ThrottlerGuard }],

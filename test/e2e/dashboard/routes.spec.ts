@@ -1,6 +1,6 @@
 import { once } from 'node:events';
 import { type IncomingMessage, type OutgoingHttpHeaders, request } from 'node:http';
-import { afterEach, describe, expect, it } from '@jest/globals';
+import { describe, expect, it } from '@jest/globals';
 import {
   type CanActivate,
   type ExecutionContext,
@@ -67,7 +67,10 @@ async function get(url: string, headers: OutgoingHttpHeaders): Promise<[status: 
 
 describe.each(Object.keys(PLATFORMS) as (keyof typeof PLATFORMS)[])('the page on %s', (platform) => {
   it('loads all files from below its path, and blocks others with its content security policy', async () => {
-    const { url } = await startApp({ imports: [LockModule.forRoot(), LockDashboardModule.forRoot()] }, { platform });
+    const { url } = await startApp(
+      { imports: [LockModule.forRoot(), LockDashboardModule.forRoot({ insecure: true })] },
+      { platform },
+    );
     const addresses = await addressesOf(`${url}/locks`);
     expect(addresses.length).toBe(4);
     for (const address of addresses) {
@@ -87,7 +90,7 @@ describe.each(Object.keys(PLATFORMS) as (keyof typeof PLATFORMS)[])('the page on
 
   it('works with a global prefix, a custom path and API versioning', async () => {
     const { url } = await startApp(
-      { imports: [LockModule.forRoot(), LockDashboardModule.forRoot({ path: 'ops/locks' })] },
+      { imports: [LockModule.forRoot(), LockDashboardModule.forRoot({ path: 'ops/locks', insecure: true })] },
       {
         platform,
         prepare: (app) => {
@@ -185,7 +188,7 @@ describe.each(Object.keys(PLATFORMS) as (keyof typeof PLATFORMS)[])('the page on
   });
 
   it('rejects a host name that it does not know, and says what to set', async () => {
-    const dashboard = LockDashboardModule.forRoot({ hosts: ['Shop.example.com'] });
+    const dashboard = LockDashboardModule.forRoot({ hosts: ['Shop.example.com'], insecure: true });
     const { url } = await startApp({ imports: [LockModule.forRoot(), dashboard] }, { platform });
     const answerFor = (host: string): Promise<[number, string]> => get(`${url}/locks`, { host });
     for (const host of ['localhost:1', 'shop.localhost', '127.0.0.1', '[::1]:3000', 'shop.example.com:8443']) {
@@ -206,7 +209,7 @@ describe.each(Object.keys(PLATFORMS) as (keyof typeof PLATFORMS)[])('the page on
     freezeTime();
     const backend = new HangingBackend();
     const { url } = await startApp(
-      { imports: [LockModule.forRoot({ backend }), LockDashboardModule.forRoot()] },
+      { imports: [LockModule.forRoot({ backend }), LockDashboardModule.forRoot({ insecure: true })] },
       { platform },
     );
     expect((await fetch(`${url}/locks`, { method: 'HEAD' })).status).toBe(200);
@@ -227,7 +230,7 @@ describe.each(Object.keys(PLATFORMS) as (keyof typeof PLATFORMS)[])('the page on
     ['from a form that sends plain text', { 'content-type': 'text/plain; a=application/json' }],
   ])('shows and frees nothing for a request %s, even if the application allows all origins', async (_name, headers) => {
     const { app, url } = await startApp(
-      { imports: [LockModule.forRoot(), LockDashboardModule.forRoot()] },
+      { imports: [LockModule.forRoot(), LockDashboardModule.forRoot({ insecure: true })] },
       { platform, prepare: (application) => application.enableCors({ origin: true, credentials: true }) },
     );
     const lock = await app.get(LockService).acquire('secret:1');
@@ -245,7 +248,7 @@ describe.each(Object.keys(PLATFORMS) as (keyof typeof PLATFORMS)[])('the page on
 
   it('accepts a release from its own origin, without sec-fetch-site', async () => {
     const { app, url } = await startApp(
-      { imports: [LockModule.forRoot(), LockDashboardModule.forRoot()] },
+      { imports: [LockModule.forRoot(), LockDashboardModule.forRoot({ insecure: true })] },
       { platform },
     );
     await app.get(LockService).acquire('a');
@@ -276,7 +279,10 @@ describe.each(Object.keys(PLATFORMS) as (keyof typeof PLATFORMS)[])('the page on
   });
 
   it('reports a release without effect, and explains an invalid one', async () => {
-    const { url } = await startApp({ imports: [LockModule.forRoot(), LockDashboardModule.forRoot()] }, { platform });
+    const { url } = await startApp(
+      { imports: [LockModule.forRoot(), LockDashboardModule.forRoot({ insecure: true })] },
+      { platform },
+    );
     const answers = async (body: unknown): Promise<unknown[]> => {
       const answer = await post(`${url}/locks/release`, body);
       return [answer.status, await answer.json()];
@@ -289,13 +295,7 @@ describe.each(Object.keys(PLATFORMS) as (keyof typeof PLATFORMS)[])('the page on
 });
 
 describe('LockDashboardModule', () => {
-  const { NODE_ENV } = process.env;
-  afterEach(() => {
-    process.env['NODE_ENV'] = NODE_ENV;
-  });
-
-  it('does not start in production without a guard, unless insecure is true', async () => {
-    process.env['NODE_ENV'] = 'production';
+  it('does not start without a guard, unless insecure is true', async () => {
     const backend = new MemoryBackend();
     const started = (options: Parameters<typeof LockDashboardModule.forRoot>[0]): Promise<unknown> =>
       startApp({ imports: [LockModule.forRoot({ backend }), LockDashboardModule.forRoot(options)] });
@@ -359,7 +359,7 @@ describe('LockDashboardModule', () => {
 
   it('rejects a wrong path, and an application without LockModule', async () => {
     expect(() => LockDashboardModule.forRoot({ path: 1 as unknown as string })).toThrow(LockConfigError);
-    await expect(startApp({ imports: [LockDashboardModule.forRoot()] })).rejects.toThrow(
+    await expect(startApp({ imports: [LockDashboardModule.forRoot({ insecure: true })] })).rejects.toThrow(
       /found no LockModule. Import LockModule/,
     );
   });

@@ -120,7 +120,7 @@ export const CALM: ViewModel = {
 
 const hangingKey: KeyRow = {
   ...createKey('order:4711', 'Orders.ship', 'web-1', 128_000, { canRelease: true }),
-  severity: 'critical',
+  severity: 'warning',
   isHanging: true,
   waiters: 3,
   refused: 291,
@@ -129,18 +129,18 @@ const exportError = 'Error [ECONNREFUSED]';
 
 export const TROUBLED: ViewModel = {
   ...CALM,
-  state: 'critical',
-  headline: '2 problems.',
+  state: 'warning',
+  headline: '2 problems. The worst: long hold (`order:4711`).',
   findings: [
     {
       service,
-      id: 'refusing-holder order:4711',
-      kind: 'refusing-holder',
-      severity: 'critical',
+      id: 'long-hold order:4711',
+      kind: 'long-hold',
+      severity: 'warning',
       since: NOW - 128_000,
-      sentence: '`Orders.ship` on web-1 has held `order:4711` for 2 min, and 291 calls were refused.',
+      sentence: '`Orders.ship` on web-1 has held `order:4711` for 2 min, and 291 calls timed out.',
       remedy:
-        'Look for what it waits for, such as a request without a timeout. If it hangs, free the key: ' +
+        'Look for what it waits for, such as a request without a timeout. Free the key only if it hangs: ' +
         'the next caller gets it, but the code of this one is not stopped.',
       keys: ['order:4711'],
       isHanging: true,

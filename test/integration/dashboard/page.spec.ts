@@ -18,6 +18,8 @@ async function hang(locks: LockService, key: string, page: Page): Promise<void> 
   void locks.run(key, { operation: 'Orders.ship' }, () => new Promise(() => undefined)).catch(() => undefined);
   void locks.acquire(key, { operation: 'Orders.look', waitMs: 600_000 }).catch(() => undefined);
   await page.getByText(/^Orders\.ship on .+ has held .+ while 1 caller waits\.$/).waitFor();
+  await locks.run(key, { waitMs: 1 }, () => undefined).catch(() => undefined);
+  await page.getByText(/^Orders\.ship on .+ has held .+ and 1 call timed out\.$/).waitFor();
 }
 
 describe('the page', () => {
@@ -27,7 +29,7 @@ describe('the page', () => {
     'is accessible with the %s colour scheme, and frees a key',
     async (colorScheme) => {
       const { app, url } = await startApp({
-        imports: [LockModule.forRoot({ drainMs: 100 }), LockDashboardModule.forRoot()],
+        imports: [LockModule.forRoot({ drainMs: 100 }), LockDashboardModule.forRoot({ insecure: true })],
       });
       const locks = app.get(LockService);
       const { page, consoleProblems, close } = await browser.open(`${url}/locks`, { colorScheme });
@@ -45,7 +47,7 @@ describe('the page', () => {
       await page.getByRole('button', { name: 'Free the key', exact: true }).click();
       await page.getByText(/: The key was freed\.$/).waitFor();
       await page.locator('#queue').getByText('Orders.look').waitFor();
-      await page.locator('.finding').filter({ hasText: 'order:1' }).waitFor({ state: 'detached' });
+      await page.locator('.finding').filter({ hasText: 'Orders.ship' }).waitFor({ state: 'detached' });
       expect((await locks.inspect('order:1')).waiters).toEqual([]);
       expect(consoleProblems).toEqual([]);
       await close();
@@ -54,7 +56,7 @@ describe('the page', () => {
 
   it.concurrent('needs five requests, and shows a key of 500 letters in one line', async () => {
     const { app, url } = await startApp({
-      imports: [LockModule.forRoot({ drainMs: 100 }), LockDashboardModule.forRoot()],
+      imports: [LockModule.forRoot({ drainMs: 100 }), LockDashboardModule.forRoot({ insecure: true })],
     });
     const key = 'x'.repeat(500);
     await app.get(LockService).acquire(key);
@@ -75,7 +77,7 @@ describe('the page', () => {
   it.concurrent('opens a link to one key', async () => {
     const key = 'order:47/11 50% #1&2';
     const { app, url } = await startApp({
-      imports: [LockModule.forRoot({ drainMs: 100 }), LockDashboardModule.forRoot()],
+      imports: [LockModule.forRoot({ drainMs: 100 }), LockDashboardModule.forRoot({ insecure: true })],
     });
     await app.get(LockService).acquire(key, { operation: 'Orders.pack' });
     const { page, consoleProblems, close } = await browser.open(`${url}/locks`);
@@ -95,7 +97,7 @@ describe('the page', () => {
       imports: [
         LockModule.forRoot({ name: HOSTILE, backend, application, drainMs: 100 }),
         LockModule.forRoot({ drainMs: 100 }),
-        LockDashboardModule.forRoot(),
+        LockDashboardModule.forRoot({ insecure: true }),
       ],
     });
     const locks = app.get<LockService>(getLockServiceToken(HOSTILE));
@@ -113,7 +115,9 @@ describe('the page', () => {
   });
 
   it.concurrent('shows who has reserved a key as plain text, and ends the reservation', async () => {
-    const { app, url } = await startApp({ imports: [LockModule.forRoot(), LockDashboardModule.forRoot()] });
+    const { app, url } = await startApp({
+      imports: [LockModule.forRoot(), LockDashboardModule.forRoot({ insecure: true })],
+    });
     const locks = app.get(LockService);
     await locks.reserve('seat:7', { owner: HOSTILE, ttlMs: 3_600_000 });
     const { expiresAt } = (await locks.inspect('seat:7')).holders[0]!.reservation!;
@@ -135,7 +139,9 @@ describe('the page', () => {
 
   it.concurrent('says that a backend does not answer, and then what has become of the locks', async () => {
     const backend = new HangingBackend();
-    const { app, url } = await startApp({ imports: [LockModule.forRoot({ backend }), LockDashboardModule.forRoot()] });
+    const { app, url } = await startApp({
+      imports: [LockModule.forRoot({ backend }), LockDashboardModule.forRoot({ insecure: true })],
+    });
     await app.get(LockService).acquire('order:1');
     const { page, consoleProblems, close } = await browser.open(`${url}/locks`);
     await page.getByText('Nothing is wrong. 1 key locked.').waitFor();
@@ -164,7 +170,7 @@ describe('the page', () => {
 
   it.concurrent('marks its data as outdated when the application does not answer', async () => {
     const { app, url } = await startApp({
-      imports: [LockModule.forRoot({ drainMs: 100 }), LockDashboardModule.forRoot()],
+      imports: [LockModule.forRoot({ drainMs: 100 }), LockDashboardModule.forRoot({ insecure: true })],
     });
     const { page, close } = await browser.open(`${url}/locks`);
     await hang(app.get(LockService), 'a', page);
@@ -182,7 +188,9 @@ describe('the page', () => {
 
   /** Opens the real page, and answers its polls with a given state, or with a given HTTP status. */
   async function show(getAnswer: () => ViewModel | number, options?: BrowserContextOptions): Promise<OpenPage> {
-    const { url } = await startApp({ imports: [LockModule.forRoot(), LockDashboardModule.forRoot()] });
+    const { url } = await startApp({
+      imports: [LockModule.forRoot(), LockDashboardModule.forRoot({ insecure: true })],
+    });
     const open = await browser.open(`${url}/locks`, { locale: 'en-GB', timezoneId: 'UTC', ...options }, (page) =>
       page.route('**/state', (route) => {
         const answer = getAnswer();

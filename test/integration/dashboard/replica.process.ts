@@ -1,5 +1,6 @@
 // One replica of a shop with the lock dashboard. The parent makes incidents in it.
 import 'reflect-metadata';
+import { once } from 'node:events';
 import type { Server } from 'node:http';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Module } from '@nestjs/common';
@@ -10,6 +11,7 @@ import {
   LockModule,
   LockNotAcquiredError,
   LockService,
+  type RunOptions,
 } from '../../../lib/index.js';
 import { LockDashboardModule } from '../../../lib/dashboard/index.js';
 import { PostgresBackend } from '../../../lib/backends/postgres/index.js';
@@ -25,9 +27,12 @@ export type Command =
   | { readonly type: 'serve' }
   /** Holds the key until the order `continue`, while another call waits for it. */
   | { readonly type: 'hang'; readonly key: string }
+  /** Ends the orders `hang`, `work` and `poll`. */
   | { readonly type: 'continue' }
-  /** Begins so many calls for the key, each of which holds it for 20 ms. */
-  | { readonly type: 'crowd'; readonly operation: string; readonly key: string; readonly callers: number }
+  /** Makes a call now and at each interval, and prints whether it was served or has failed. `#` in a key is a number. */
+  | ({ readonly type: 'work' } & Workload)
+  /** Adds a job that ticks every second, and skips its ticks while a run lasts. */
+  | { readonly type: 'poll'; readonly runMs: number }
   /** Asks for the key again and again, and holds it for `holdMs` whenever it gets it. */
   | ({ readonly type: 'repeat' } & RepeatedCall)
   | { readonly type: 'lead'; readonly key: string }
@@ -42,6 +47,13 @@ export type Command =
   | { readonly type: 'costs' }
   /** Blocks the event loop for so long, again and again. */
   | { readonly type: 'block'; readonly forMs: number };
+
+export interface Workload {
+  readonly key: string;
+  readonly options: Pick<RunOptions, 'maxHoldMs' | 'mode' | 'waitMs'>;
+  readonly holdMs: number;
+  readonly intervalMs: number;
+}
 
 interface RepeatedCall {
   readonly operation: string;
@@ -64,7 +76,7 @@ process.chdir(import.meta.dirname);
       leaseMs: Number(leaseMs),
       waitMs: 120_000,
     }),
-    LockDashboardModule.forRoot(),
+    LockDashboardModule.forRoot({ insecure: true }),
   ],
 })
 class AppModule {}
@@ -76,8 +88,7 @@ await app.enableShutdownHooks().listen(0, '127.0.0.1');
 const locks = app.get(LockService);
 process.on('message', (command) => void execute(command as Command));
 process.on('disconnect', () => process.exit());
-let endHang = (): void => undefined;
-const hang = new Promise<void>((resolve) => (endHang = resolve));
+let orders = new AbortController();
 let lost = 0;
 locks.subscribe(({ type }) => void (type === 'lost' && (lost += 1)));
 process.send!({ url: await app.getUrl(), name: `(pid ${process.pid})` });
@@ -87,8 +98,14 @@ async function execute(command: Command): Promise<void> {
   else if (command.type === 'leak')
     await leak(command.keys, { operation: command.operation, leaseMs: command.leaseMs });
   else if (command.type === 'serve') serve();
-  else if (command.type === 'hang') await Promise.allSettled([1, 2].map(() => locks.run(command.key, () => hang)));
-  else if (command.type === 'continue') endHang();
+  else if (command.type === 'hang')
+    await Promise.allSettled([1, 2].map(() => locks.run(command.key, waitForEnd(orders.signal))));
+  else if (command.type === 'continue') await endOrders();
+  else if (command.type === 'work') work(command);
+  else if (command.type === 'poll')
+    await app
+      .get(JobScheduler)
+      .set('poll', { cron: '* * * * * *', withoutOverlapping: true }, () => sleep(command.runMs));
   else if (command.type === 'lead')
     await locks.runAsLeader(command.key, () => sleep(3_600_000), { operation: 'Mail.send' });
   else if (command.type === 'job')
@@ -100,10 +117,6 @@ async function execute(command: Command): Promise<void> {
   else if (command.type === 'costs') {
     const { system, user } = process.cpuUsage();
     process.send!({ cpuMs: (system + user) / 1_000, lost });
-  } else if (command.type === 'crowd') {
-    const { callers, key, operation } = command;
-    const call = (): Promise<void> => locks.run(key, { operation }, () => sleep(20));
-    await Promise.all(Array.from({ length: callers }, call));
   } else {
     for (;;) {
       const end = performance.now() + command.forMs;
@@ -111,6 +124,30 @@ async function execute(command: Command): Promise<void> {
       await sleep(1_000);
     }
   }
+}
+
+function waitForEnd(signal: AbortSignal): () => unknown {
+  return () => signal.aborted || once(signal, 'abort');
+}
+
+async function endOrders(): Promise<void> {
+  orders.abort();
+  orders = new AbortController();
+  await app.get(JobScheduler).remove('poll');
+}
+
+function work({ holdMs, intervalMs, key, options }: Workload): void {
+  let count = 0;
+  const call = (): void =>
+    void locks
+      .run(key.replace('#', `${process.pid}:${(count += 1)}`), options, () => sleep(holdMs))
+      .then(
+        () => console.log('served'),
+        () => console.log('failed'),
+      );
+  const interval = setInterval(call, intervalMs);
+  orders.signal.addEventListener('abort', () => clearInterval(interval));
+  call();
 }
 
 function serve(): void {

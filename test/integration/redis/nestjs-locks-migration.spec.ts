@@ -34,7 +34,7 @@ it('the store of docs/migration/nestjs-locks.md registers itself, shows on the d
   freezeTime();
   const imports = [
     LockModule.forRoot({ backend: new RedisBackend({ url: redis.url }) }),
-    LockDashboardModule.forRoot(),
+    LockDashboardModule.forRoot({ insecure: true }),
   ];
   const config = { provide: ConfigService, useValue: new ConfigService({ REDIS_URL: redis.url }) };
   const request = await startHttpApp({ imports, providers: [config, LocksStorage, lockStoreProvider, StockService] });

@@ -115,7 +115,7 @@ describe('a renewal on Redis', () => {
     const watch = await redis.watch();
     expect(await evicted.renew(60_000)).toBe('evicted');
     expect(await redis.admin.keys('*:evicted:*')).toHaveLength(1);
-    expect(await evicted.withdraw()).toBe(false);
+    expect(await evicted.withdraw()).toBe('evicted');
     expect(await redis.admin.keys('*:evicted:*')).toEqual([]);
     const { sent } = await watch.take();
     expect(sent.map(({ name }) => name)).toEqual(['evalsha', 'evalsha']);

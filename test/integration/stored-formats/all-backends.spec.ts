@@ -37,6 +37,7 @@ const REPORT = {
   holding: [{ key: 'order:1', heldMs: 3_000, hasBody: false, isLeader: false }],
   refusals: [],
   omitted: { waiting: 0, holding: 0, refusals: 0 },
+  activeMs: 0,
   activity: { newestAgoMs: 0, held: [1], waiting: [], refused: [], lost: [] },
   losses: [],
   lossCount: 0,

@@ -2,6 +2,7 @@ import { readFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, expect, it } from '@jest/globals';
 import type { Finding, Verdict } from '../../../lib/diagnostics/survey/survey.interface.js';
+import type { Workload } from '../../integration/dashboard/replica.process.js';
 import { compileReplica, Replica, runStatus } from '../../integration/dashboard/replica.js';
 import { SeededRandom } from '../../simulation/kernel/seeded-random.js';
 import type { CompiledSources } from '../../support/compiled-sources.js';
@@ -13,10 +14,12 @@ import type { TestServer } from '../../support/test-server.js';
 import { until } from '../../support/until.js';
 import { SEED } from '../seed.js';
 
-/** No page may be calm if the backend has failed most calls of a replica for this long. */
+/** No page may be calm if most calls of a replica have failed for this long. */
 const FAILING_MS = 20_000;
 const SAMPLE_MS = 5_000;
 const RECOVERY_MS = 300_000;
+/** An interval that is longer than the test. */
+const ONCE_MS = 7_200_000;
 
 type Repair = () => unknown;
 
@@ -31,7 +34,7 @@ interface Store {
 interface Member {
   readonly replica: Replica;
   readonly proxy: TcpProxy;
-  /** Since when the backend has failed most of its calls without a break. */
+  /** Since when most of its calls have failed without a break. */
   failingSince?: number | undefined;
 }
 
@@ -103,7 +106,7 @@ class Shop {
     this.statusProxy.close();
   }
 
-  private getUrl(proxy: TcpProxy): string {
+  getUrl(proxy: TcpProxy): string {
     const { port, url } = this.store.server;
     return url.replace(`:${port}`, `:${proxy.port}`);
   }
@@ -145,11 +148,12 @@ it.concurrent.each([
     try {
       for (const index of [0, 1, 2]) await shop.startMember(index);
       shop.watchStatus();
+      const random = new SeededRandom(SEED + name.length);
       await deploy(shop);
+      await runHealthyWorkloads(shop, random);
       expect(shop.looks.flatMap(listAlarms)).toEqual([]);
       await expectCalm(shop, performance.now());
 
-      const random = new SeededRandom(SEED + name.length);
       const faults = Object.entries(createFaults(store, shop, random));
       const rows = [];
       while (faults.length > 0) {
@@ -178,6 +182,48 @@ async function deploy(shop: Shop): Promise<void> {
     old?.proxy.close();
   }
   await sleep(FAILING_MS);
+}
+
+/** Runs work that takes long, skips ticks or falls silent, and in which no call fails. */
+async function runHealthyWorkloads(shop: Shop, random: SeededRandom): Promise<void> {
+  const drawMs = (seconds: number): number => 1_000 * seconds + random.below(1_000 * seconds);
+  const patient = { waitMs: 600_000 };
+  const runMs = drawMs(6);
+  for (const { replica } of shop.members) {
+    replica.execute({ type: 'work', key: 'migration', options: patient, holdMs: drawMs(10), intervalMs: ONCE_MS });
+    replica.execute({
+      type: 'work',
+      key: 'video',
+      options: { ...patient, mode: { limit: 2 } },
+      holdMs: drawMs(8),
+      intervalMs: 20_000,
+    });
+    replica.execute({
+      type: 'repeat',
+      operation: 'Cache.refresh',
+      key: 'cache',
+      waitMs: 0,
+      holdMs: drawMs(6),
+      pauseMs: 1_000,
+    });
+    replica.execute({ type: 'poll', runMs });
+  }
+  for (const ending of ['exits', 'is frozen']) {
+    const script = await Replica.start(program, shop.getUrl(shop.statusProxy));
+    try {
+      script.execute({ type: 'work', key: 'seed', options: patient, holdMs: 0, intervalMs: ONCE_MS });
+      await script.untilPrinted('served');
+      await sleep(random.below(3_000));
+      if (ending === 'exits') continue;
+      script.pause();
+      await sleep(FAILING_MS);
+    } finally {
+      await script.stop();
+    }
+  }
+  await sleep(FAILING_MS);
+  for (const { replica } of shop.members) replica.execute({ type: 'continue' });
+  expect(shop.members.flatMap(({ replica }) => replica.lines)).not.toContain('failed');
 }
 
 /** Keeps a fault until all viewers have named it, and for long enough to test the rule. Returns the first duration. */
@@ -211,6 +257,10 @@ async function apply(shop: Shop, { isLocal, kinds, start }: Fault, random: Seede
 }
 
 function createFaults({ pause, refusals }: Store, shop: Shop, random: SeededRandom): Record<string, Fault> {
+  const overload = async ({ replica }: Member, workload: Omit<Workload, 'intervalMs'>): Promise<Repair> => {
+    replica.execute({ type: 'work', intervalMs: 100, ...workload });
+    return () => replica.execute({ type: 'continue' });
+  };
   const silence = { kinds: ['silent-process'], isLocal: true };
   return {
     ...Object.fromEntries(
@@ -232,11 +282,20 @@ function createFaults({ pause, refusals }: Store, shop: Shop, random: SeededRand
       },
     },
     'hung holder': {
-      kinds: ['hanging-holder'],
-      async start({ replica }) {
-        replica.execute({ type: 'hang', key: 'stock' });
-        return () => replica.execute({ type: 'continue' });
+      kinds: ['long-hold'],
+      start(member) {
+        member.replica.execute({ type: 'hang', key: 'stock' });
+        return overload(member, { key: 'stock', options: { waitMs: 2_000 }, holdMs: 0 });
       },
+    },
+    'overloaded key': {
+      kinds: ['timeouts'],
+      start: (member) =>
+        overload(member, { key: 'sale', options: { waitMs: 500 + random.below(8_000) }, holdMs: 1_000 }),
+    },
+    'work that outlasts maxHoldMs': {
+      kinds: ['lost-locks'],
+      start: (member) => overload(member, { key: 'payment:#', options: { maxHoldMs: 1_000 }, holdMs: 2_000 }),
     },
   };
 }

@@ -131,11 +131,15 @@ describe('status', () => {
     });
   });
 
-  it('names a hanging holder, and exits with 1', async () => {
+  it('names a long hold, and exits with 1 when it has lasted for minutes', async () => {
     await hang('order:7');
+    expect(await run(['status'])).toMatchObject({ code: 0, stdout: expect.stringContaining('NOTICE') });
+    await advanceSeconds(180);
     expect(await run(['status'])).toMatchObject({
       code: 1,
-      stdout: expect.stringMatching(/1 problem\.[^]+CRITICAL since 2030-01-01 03:00:\d\d UTC.+\n {2}`Orders\.ship`/),
+      stdout: expect.stringMatching(
+        /1 problem: long hold \(`order:7`\)\.[^]+WARNING since 2030-01-01 03:0\d:\d\d UTC.+\n {2}`Orders\.ship`/,
+      ),
     });
     expect(await runJson(['status'])).toMatchObject({ code: 1, json: { findings: [{ keys: ['order:7'] }] } });
   });
@@ -444,11 +448,11 @@ describe('the fields of --json', () => {
   it('status', async () => {
     const finding = { id: anyText, kind: anyText, since: anyTime, sentence: anyText, remedy: anyText };
     expect(await getJson('status')).toEqual({
-      state: 'critical',
+      state: 'warning',
       headline: anyText,
       findings: [
-        { ...finding, severity: 'critical', keys: ['order:7'], job: null },
         { ...finding, severity: 'warning', keys: [], job: 'Reports.send' },
+        { ...finding, severity: 'notice', keys: ['order:7'], job: null },
       ],
       gaps: [gap],
     });

@@ -97,7 +97,7 @@ async function start(providers: Provider[] = []): Promise<Replica> {
   const replica = new Replica();
   const imports = [
     LockModule.forRoot({ backend: replica.connect(), drainMs: 0 }),
-    LockDashboardModule.forRoot(),
+    LockDashboardModule.forRoot({ insecure: true }),
     ScheduleModule.forRoot(),
   ];
   replica.module = await Test.createTestingModule({ imports, providers }).setLogger(replica.log).compile();
@@ -201,7 +201,7 @@ describe('the page', () => {
       void trackPromise(web.locks.run('order:1', { waitMs: Infinity, onLost: 'ignore' }, hang));
     await pass(9);
     const { figures, findings } = await web.look();
-    expect([figures.waiting.value, findings]).toMatchObject([5, [{ kind: 'hanging-holder' }]]);
+    expect([figures.waiting.value, findings]).toMatchObject([5, [{ kind: 'long-hold' }]]);
   });
 
   it('names no leader whose work fails because it is stopped', async () => {

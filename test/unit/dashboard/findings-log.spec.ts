@@ -14,7 +14,7 @@ it('the log and a channel say once why callers have waited in vain', async () =>
   const found: unknown[] = [];
   const collect = (finding: unknown): void => void found.push(finding);
   subscribe('nestjs-locked:finding', collect);
-  const imports = [LockModule.forRoot({ drainMs: 0 }), LockDashboardModule.forRoot()];
+  const imports = [LockModule.forRoot({ drainMs: 0 }), LockDashboardModule.forRoot({ insecure: true })];
   const module = await Test.createTestingModule({ imports }).setLogger(log).compile();
   await module.init();
   const locks = module.get(LockService);
@@ -23,14 +23,14 @@ it('the log and a channel say once why callers have waited in vain', async () =>
     const waits = [5_500, 6_500, 60_000].map((waitMs) =>
       trackPromise(locks.acquire('order:7', { operation: 'Orders.look', waitMs })),
     );
-    for (let seconds = 0; seconds < 8; seconds += 0.5) {
+    for (let seconds = 0; seconds < 12; seconds += 0.5) {
       await advanceSeconds(0.5);
       triggerReporter(locks);
     }
     const refused = expect.any(LockNotAcquiredError);
     expect(waits.map(({ error }) => error)).toEqual([refused, refused, undefined]);
     expect(log.warnings).toEqual([
-      expect.stringMatching(/`Orders\.ship` on .+ has held `order:7` for \d+ s, while .+ free the key/),
+      expect.stringMatching(/`Orders\.ship` on .+ has held `order:7` for \d+ s, and .+ timed out\. .+ Free the key/),
     ]);
     // A later round has the same finding, and does not repeat it.
     await module.get(LockDashboardService).scanners[0]!.refresh();
@@ -42,22 +42,22 @@ it('the log and a channel say once why callers have waited in vain', async () =>
   }
 });
 
-it('the log names a holder because of which calls are refused at once, although nobody has the page open', async () => {
+it('the log names a holder because of which calls are refused for minutes, although nobody has the page open', async () => {
   freezeTime();
   const log = new LogCollector();
-  const imports = [LockModule.forRoot({ drainMs: 0 }), LockDashboardModule.forRoot()];
+  const imports = [LockModule.forRoot({ drainMs: 0 }), LockDashboardModule.forRoot({ insecure: true })];
   const module = await Test.createTestingModule({ imports }).setLogger(log).compile();
   await module.init();
   const locks = module.get(LockService);
   try {
     void trackPromise(locks.run('order:7', { operation: 'Orders.ship' }, () => new Promise(() => undefined)));
-    for (let seconds = 0; seconds < 12; seconds += 0.5) {
+    for (let seconds = 0; seconds < 220; seconds += 0.5) {
       await advanceSeconds(0.5);
-      // The refusals start late, so that a report has confirmed the long hold before they trigger a scan.
-      if (seconds >= 4) void trackPromise(locks.acquire('order:7', { waitMs: 0 }));
+      if (seconds === 170) expect(log.warnings).toEqual([]);
+      void trackPromise(locks.acquire('order:7', { waitMs: 0 }));
       triggerReporter(locks);
     }
-    expect(log.warnings).toEqual([expect.stringMatching(/has held `order:7` for \d+ s, and \d+ calls were refused/)]);
+    expect(log.warnings).toEqual([expect.stringMatching(/has held `order:7` for .+, and \d+ calls were refused/)]);
   } finally {
     await Promise.all([module.close(), advanceSeconds(5)]);
   }

@@ -153,6 +153,7 @@ describe('the report of a process', () => {
         unconfirmedMs: 1,
       } as const),
       lossCount: 40,
+      activeMs: 0,
       pauses: { count: 0, longestMs: 0 },
     });
     expect(Buffer.byteLength(text)).toBeLessThanOrEqual(5_000);
@@ -324,7 +325,8 @@ describe('the refusals in a report', () => {
     const { refusals } = locks[INTERNALS].runtime;
     const take = jest.spyOn(refusals, 'take');
     for (let round = 0; round < 10; round += 1) {
-      for (let index = 0; index < 10_000; index += 1) refusals.record(`${round}:${index}`, undefined, clock.now());
+      for (let index = 0; index < 10_000; index += 1)
+        refusals.record(`${round}:${index}`, undefined, clock.now(), false);
       await clock.advance(POLL_INTERVAL_MS);
     }
     expect(take.mock.results[0]!.value).toMatchObject({ overflowCount: 9_000 });

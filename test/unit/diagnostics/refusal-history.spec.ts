@@ -4,7 +4,14 @@ import { RefusalHistory } from '../../../lib/diagnostics/reports/refusal-history
 describe('the history of refusals', () => {
   it('keeps 1,000 keys, and prefers a new key to the long streaks that have ended', () => {
     const history = new RefusalHistory();
-    const streak = { operation: undefined, count: 2, firstAt: 0, lastAt: 50_000 };
+    const streak = {
+      operation: undefined,
+      timeoutCount: 0,
+      lastTimeoutAt: -Infinity,
+      count: 2,
+      firstAt: 0,
+      lastAt: 50_000,
+    };
     const ended = new Map(Array.from({ length: 1_000 }, (_, index) => [`old:${index}`, streak]));
     history.add({ byKey: ended, overflowCount: 0 }, 50_000);
     const now = 120_000;

@@ -36,40 +36,30 @@ async function getRepeated(): Promise<boolean[]> {
 }
 
 describe('SkipMonitor', () => {
-  it('warns when one run has caused 3, 6 and 12 skips', async () => {
-    const monitor = createMonitor();
-    for (let skips = 0; skips < 13; skips += 1) monitor.reportSkip(TICK, createRun('a'));
-    expect(warnings).toEqual(
-      [3, 6, 12].map((count) => expect.stringContaining(`at web-1 (pid 7). That run has caused ${count} skips.`)),
-    );
-    expect(await getRepeated()).toEqual([false, false, ...Array.from({ length: 11 }, () => true)]);
+  const createOldRun = (id: string, minutes = 3): BlockingRun => ({
+    ...createRun(id),
+    since: world.clock.wall() - minutes * 60_000,
   });
+  const getCounts = (): string[] => warnings.flatMap((warning) => /has caused (\d+)/.exec(warning)?.[1] ?? []);
 
-  it('warns from the first skip if the run is older than an hour', async () => {
+  it('does not warn about a run that is younger than three minutes', async () => {
     const monitor = createMonitor();
-    for (const minutes of [59, 61]) {
-      monitor.reportSkip(TICK, { ...createRun(`run-${minutes}`), since: world.clock.wall() - minutes * 60_000 });
-    }
-    expect(await getRepeated()).toEqual([false, true]);
-    expect(warnings).toEqual([expect.stringContaining('That run has caused 1 skip.')]);
-  });
-
-  it('counts anew for each run', async () => {
-    const monitor = createMonitor();
-    for (const id of 'aabbcd') monitor.reportSkip(TICK, createRun(id));
+    for (let skips = 0; skips < 100; skips += 1) monitor.reportSkip(TICK, createOldRun('a', 2.9));
     expect(warnings).toEqual([]);
     expect(await getRepeated()).not.toContain(true);
   });
 
-  it('counts the ticks since the start of the run, which other replicas may have skipped', async () => {
-    const run = { ...createRun('a'), since: world.clock.wall() };
-    for (const count of [1, 2, 3]) createMonitor().reportSkip({ ...TICK, countTicksSince: () => count }, run);
-    expect(await getRepeated()).toEqual([false, false, true]);
+  it('warns about an older run at 1, 2, 4 and 8 skips, and counts again for the next run', async () => {
+    const monitor = createMonitor();
+    for (const id of 'aaaaaaaaab') monitor.reportSkip(undefined, createOldRun(id));
+    expect(getCounts()).toEqual(['1', '2', '4', '8', '1']);
+    expect(await getRepeated()).not.toContain(false);
   });
 
-  it('does not add up the skips of replicas that each get every tick', async () => {
-    for (let replicas = 0; replicas < 3; replicas += 1) createMonitor().reportSkip(undefined, createRun('a'));
-    expect(await getRepeated()).toEqual([false, false, false]);
+  it('counts the ticks since the start of the run, which other replicas may have skipped', () => {
+    for (const count of [3, 4, 5])
+      createMonitor().reportSkip({ ...TICK, countTicksSince: () => count }, createOldRun('a'));
+    expect(getCounts()).toEqual(['4']);
   });
 
   it('reports skips of an unknown run, but not as repeated', async () => {

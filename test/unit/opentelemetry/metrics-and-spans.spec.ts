@@ -59,9 +59,10 @@ describe('the metrics of locks', () => {
     expect(await telemetry.total('lock.job.ticks', { 'lock.job.outcome': 'missed' })).toBe(102);
   });
 
-  it('count the skips of a job as repeated from the third that one run causes', async () => {
+  it('count the skips of a job as repeated if the run that causes them is old', async () => {
     const monitor = new SkipMonitor(locks, { name: 'import', ...SITE }, { log: jest.fn(), warn: jest.fn() });
-    for (let skips = 0; skips < 4; skips += 1) monitor.reportSkip(undefined, { id: 'run' });
+    for (const ageMs of [1, 1, 600_000, 600_000])
+      monitor.reportSkip(undefined, { id: 'run', since: locks[INTERNALS].runtime.clock.wall() - ageMs });
     expect(await telemetry.total('lock.job.ticks', { 'lock.job.outcome': 'skipped' })).toBe(4);
     expect(await telemetry.total('lock.job.repeated_skips', { 'lock.job': 'import' })).toBe(2);
   });

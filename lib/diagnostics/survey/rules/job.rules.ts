@@ -1,5 +1,5 @@
 import { formatDuration } from '../../../errors/messages.js';
-import { isCursorInFuture, LONG_RUN_MS, parseIntervalMs } from '../../../jobs/records/job-record.js';
+import { BLOCKING_WARNING_MS, isCursorInFuture, parseIntervalMs } from '../../../jobs/records/job-record.js';
 import {
   describeFutureCursor,
   describeOutcome,
@@ -18,18 +18,23 @@ const FAILURE_WARNING_MS = 86_400_000;
 const RECENT_FAILURE_MS = 300_000;
 /** Older runs are ignored, so that the last failure of a job that no longer exists is not reported for months. */
 const MAX_RUN_AGE_MS = 12 * 86_400_000;
-/** A run is long if it lasts for `LONG_RUN_MS`, and this many times as long as each completed run that is known. */
+/** A run that blocks nothing is long after this time. */
+const LONG_RUN_MS = 3_600_000;
+/** A run may hang only if it lasts this many times as long as each completed run that is known. */
 const LONG_RUN_FACTOR = 2;
 
-/** Finds runs that may hang, because they keep making their job skip its ticks. */
-export function detectRepeatedSkips({ processes, queues, skips }: Snapshot): readonly Problem[] {
+/** Finds runs that make their job skip its ticks. That is what the job asked for, unless the run may hang. */
+export function detectRepeatedSkips({ jobs, now, processes, queues, skips }: Snapshot): readonly Problem[] {
   return skips.map(({ blockingRunId, count, job, process: processInfo, since }) => {
-    const startText = since === undefined ? 'an earlier run' : `the run of ${formatTickTime(since - (since % 1_000))}`;
+    const startText = `the run of ${formatTickTime(since - (since % 1_000))}`;
     const locationText = processInfo === undefined ? '' : ` at ${formatProcessName(processInfo, processes)}`;
     const countText = count === 1 ? 'once' : `${count} times`;
     const reason = `${startText} is still going on${locationText}`;
     const sentence = `${formatAsCode(job)} was skipped ${countText}, because ${reason}.`;
-    const problem = { kind: 'repeated-skips', severity: 'critical', job, since, sentence } as const;
+    const usualMs = getUsualRunMs(jobs.find((each) => each.job === job)?.runs ?? []);
+    const mayHang = now - since >= Math.max(BLOCKING_WARNING_MS, LONG_RUN_FACTOR * usualMs);
+    const problem = { kind: 'repeated-skips', severity: mayHang ? 'warning' : 'notice', job, since, sentence } as const;
+    if (!mayHang) return { ...problem, keys: [job], remedy: 'If its runs take this long, nothing needs to be done.' };
     const holdsKey = queues.some(({ claim, key }) => key === job && claim !== undefined && claim === blockingRunId);
     if (!holdsKey) return { ...problem, remedy: HANGING_RUN_REMEDY };
     const remedy =
@@ -39,17 +44,8 @@ export function detectRepeatedSkips({ processes, queues, skips }: Snapshot): rea
   });
 }
 
-/** Finds jobs whose latest unsuccessful run has failed, was missed, or has an unknown outcome. */
-export function detectUnsuccessfulRuns(snapshot: Snapshot): readonly Problem[] {
-  return describeUnsuccessfulRuns(snapshot).filter(({ kind }) => kind !== 'crashed-run');
-}
-
-/** Finds jobs whose latest unsuccessful run has crashed. This is a rule of its own, so that it can come last. */
-export function detectCrashedRuns(snapshot: Snapshot): readonly Problem[] {
-  return describeUnsuccessfulRuns(snapshot).filter(({ kind }) => kind === 'crashed-run');
-}
-
-function describeUnsuccessfulRuns({ jobs, now, processes }: Snapshot): readonly Problem[] {
+/** Finds jobs whose latest unsuccessful run has failed, has crashed, was missed, or has an unknown outcome. */
+export function detectUnsuccessfulRuns({ jobs, now, processes }: Snapshot): readonly Problem[] {
   return jobs.flatMap((jobSnapshot) => {
     const { job, lastError } = jobSnapshot;
     const run = findUnsuccessfulRun(jobSnapshot, now);
@@ -70,13 +66,15 @@ function describeUnsuccessfulRuns({ jobs, now, processes }: Snapshot): readonly 
   });
 }
 
+function getUsualRunMs(runs: readonly RunSnapshot[]): number {
+  return Math.max(0, ...runs.map((run) => (run.outcome === 'completed' ? (run.ranMs ?? 0) : 0)));
+}
+
 function rateRun(job: JobSnapshot, run: RunSnapshot, now: number): Pick<Problem, 'severity' | 'agoMs'> {
   const agoMs = now - run.startedAt - (run.ranMs ?? 0);
   if (!hasCompletedLater(job, run)) return { severity: agoMs < FAILURE_WARNING_MS ? 'warning' : 'notice' };
-  // Ticks that did not run are usually recorded together with the next run, so they would never be a warning.
-  return run.outcome === 'missed' || run.outcome === 'unknown'
-    ? { severity: 'warning', agoMs }
-    : { severity: 'notice' };
+  // After a later success, it is an event like any other. Otherwise, a job that fails every other tick would look calm.
+  return { severity: 'warning', agoMs };
 }
 
 /**
@@ -141,7 +139,7 @@ export function detectLongRuns({ jobs, processes, skips }: Snapshot): readonly P
       startedAt,
       tick,
     } = runs.findLast(({ outcome }) => outcome === 'running') ?? {};
-    const usualMs = Math.max(0, ...runs.map((run) => (run.outcome === 'completed' ? (run.ranMs ?? 0) : 0)));
+    const usualMs = getUsualRunMs(runs);
     if (tick === undefined || ranMs < Math.max(LONG_RUN_MS, LONG_RUN_FACTOR * usualMs)) return [];
     if (skips.some((skip) => skip.job === job)) return [];
     const locationText = processInfo === undefined ? '' : ` on ${formatProcessName(processInfo, processes)}`;

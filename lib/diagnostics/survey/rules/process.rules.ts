@@ -6,6 +6,7 @@ import {
   isInSameNamespace,
   isLive,
   isLivePeer,
+  isLostByBackend,
   isSameProcess,
   isSilent,
   LONG_HOLD_MS,
@@ -15,6 +16,11 @@ import type { Problem } from './rule.interface.js';
 
 /** A leader that has lasted this long counts as healthy, even if its predecessor has failed later in its term. */
 const STABLE_TERM_MS = 30_000;
+/** A process that has made calls for this long is likely to get more of them. */
+const BUSY_AFTER_MS = 2_000;
+const PAUSE_REMEDY =
+  'Look for code that blocks its event loop, such as a large `JSON.parse` or a synchronous call. If there is none, ' +
+  'the machine was paused or has too little CPU time.';
 
 /** Finds processes that were working, and have stopped reporting without a last report. */
 export function detectSilentProcesses({
@@ -27,7 +33,8 @@ export function detectSilentProcesses({
   // No process can report to a backend that fails, and that failure is a finding already.
   if (backendError !== undefined || probeError !== undefined) return [];
   const silent = processes.filter((report) => isInSameNamespace(report) && isSilent(report));
-  return silent.map(({ ageMs, holding, id, process: processInfo }): Problem => {
+  return silent.map((report): Problem => {
+    const { ageMs, holding, id, process: processInfo } = report;
     const problem = { kind: 'silent-process', subject: id, since: now - ageMs };
     const name = formatProcessName(processInfo, processes);
     const silenceText = `${name} has been silent for ${formatDuration(ageMs)}`;
@@ -48,7 +55,9 @@ export function detectSilentProcesses({
       const remedy =
         'It was killed, is paused, or cannot reach the backend, in which case all its locked calls fail. Check its ' +
         'log, and what its callers have left half done. If a deploy has stopped it, call `enableShutdownHooks()`.';
-      return { ...problem, severity: 'warning', agoMs: ageMs, sentence, remedy };
+      if (wasBusy(report)) return { ...problem, severity: 'warning', agoMs: ageMs, sentence, remedy };
+      const idleRemedy = 'That is normal for a script that has ended, or for a serverless instance between requests.';
+      return { ...problem, severity: 'notice', sentence: `${silenceText}. It held no lock.`, remedy: idleRemedy };
     }
     const otherKeysText = keys.length > 1 ? ` and ${formatCount(keys.length - 1, 'other key')}` : '';
     const sentence = `${silenceText}, and holds ${formatAsCode(firstKey)}${otherKeysText}.`;
@@ -59,19 +68,46 @@ export function detectSilentProcesses({
   });
 }
 
-/** Finds processes that were paused or had a blocked event loop within the last five minutes. */
+/** Returns whether the silence after this report is likely to fail calls. */
+function wasBusy({ activeMs, holding, waiting }: ProcessSnapshot): boolean {
+  return holding.length + waiting.length > 0 || activeMs >= BUSY_AFTER_MS;
+}
+
+/** Finds processes that have lost locks, unless a loss of data in the backend explains that. */
+export function detectLostLocks({ backend, now, processes }: Snapshot): readonly Problem[] {
+  return processes.filter(isInSameNamespace).flatMap((report) => {
+    const { ageMs, id, lossCount, losses, process: processInfo } = report;
+    if (lossCount === 0 || losses.some(isLostByBackend)) return [];
+    // The list may lack the counted losses, because it has a size limit and also contains forced releases.
+    const counted = losses.filter(({ reason }) => reason !== 'forced');
+    const [latest] = counted;
+    const exampleText = latest === undefined ? '' : `, such as that on ${formatAsCode(latest.key)}`;
+    const name = formatProcessName(processInfo, processes);
+    const sentence = `${name} has lost ${formatCount(lossCount, 'lock')} within five minutes${exampleText}.`;
+    const cause =
+      latest?.reason === 'max-hold'
+        ? 'The work has outlasted `maxHoldMs`, so look for what it waits for.'
+        : report.pauses.count > 0
+          ? `It did not run for ${formatDuration(report.pauses.longestMs)}. ${PAUSE_REMEDY}`
+          : `Its leases were not renewed in time, so check its connection to ${backend}.`;
+    const remedy = `${cause} Two callers may have worked at the same time, so check what they wrote.`;
+    const since = now - ageMs - (counted.at(-1)?.agoMs ?? 0);
+    const agoMs = ageMs + (latest?.agoMs ?? 0);
+    return { kind: 'lost-locks', severity: 'warning', subject: id, since, agoMs, sentence, remedy };
+  });
+}
+
+/** Finds processes that were paused or had a blocked event loop within the last five minutes, and lost no lock. */
 export function detectPauses({ processes }: Snapshot): readonly Problem[] {
-  const paused = processes.filter((report) => isInSameNamespace(report) && report.pauses.count > 0);
-  return paused.map(({ ageMs, id, lossCount, process: processInfo, pauses }) => {
+  const paused = processes.filter(
+    (report) => isInSameNamespace(report) && report.pauses.count > 0 && report.lossCount === 0,
+  );
+  return paused.map(({ ageMs, id, process: processInfo, pauses }) => {
     const { count: times, lastAgoMs = 0, longestMs } = pauses;
     const frequencyText = times === 1 ? '' : `, ${times === 2 ? 'twice' : `${times} times`} in five minutes`;
-    const lossText = lossCount === 0 ? '' : `${frequencyText && ','} and lost ${formatCount(lossCount, 'lock')}`;
     const name = formatProcessName(processInfo, processes);
-    const sentence = `${name} did not run for ${formatDuration(longestMs)}${frequencyText}${lossText}.`;
-    const remedy =
-      'Look for code that blocks its event loop, such as a large `JSON.parse` or a synchronous call, and move it to ' +
-      'a worker thread. If there is none, the machine was paused or has too little CPU time.';
-    return { kind: 'pause', severity: 'warning', subject: id, agoMs: ageMs + lastAgoMs, sentence, remedy };
+    const sentence = `${name} did not run for ${formatDuration(longestMs)}${frequencyText}.`;
+    return { kind: 'pause', severity: 'notice', subject: id, agoMs: ageMs + lastAgoMs, sentence, remedy: PAUSE_REMEDY };
   });
 }
 

@@ -14,5 +14,4 @@ export interface Problem
   readonly agoMs?: number | undefined;
 }
 
-/** @param history The snapshots of the last few seconds, oldest first. */
-export type Rule = (current: Snapshot, history: readonly Snapshot[]) => readonly Problem[];
+export type Rule = (snapshot: Snapshot) => readonly Problem[];

@@ -51,7 +51,12 @@ async function main() {
   describeBackendConformance({ name: 'memory', connect: () => new MemoryBackend() }, runner);
 
   Module({
-    imports: [LockModule.forRoot(), LockDashboardModule.forRoot(), LockTelemetryModule.forRoot(), TerminusModule],
+    imports: [
+      LockModule.forRoot(),
+      LockDashboardModule.forRoot({ insecure: true }),
+      LockTelemetryModule.forRoot(),
+      TerminusModule,
+    ],
     providers: [LockHealthIndicator],
   })(AppModule);
   const app = await NestFactory.create(AppModule, new ExpressAdapter(), { logger: ['error', 'warn'] });

@@ -69,7 +69,7 @@ async function http() {
   }
   decorate(Orders, 'ship', Get(), Locked('order', { waitMs: 0 }));
   Controller('orders')(Orders);
-  const dashboards = ['/one', '/two'].map((path) => LockDashboardModule.forRoot({ path }));
+  const dashboards = ['/one', '/two'].map((path) => LockDashboardModule.forRoot({ path, insecure: true }));
   const app = await start({
     imports: [LockModule.forRoot(), LockTelemetryModule.forRoot(), TerminusModule, ...dashboards],
     controllers: [Orders],

@@ -35,7 +35,7 @@ const backend = new RedisBackend({ url: 'redis://127.0.0.1:1' });
 @Module({
   imports: [
     LockModule.forRoot({ backend, name: 'redis' }),
-    LockDashboardModule.forRoot(),
+    LockDashboardModule.forRoot({ insecure: true }),
     LockTelemetryModule.forRoot(),
   ],
 })

@@ -21,7 +21,7 @@ const crowded = { omitted: { waiting: 0, holding: 900, refusals: 0 } };
 
 const incidents: readonly [name: string, now: Partial<Snapshot>, sentences: readonly string[]][] = [
   [
-    'a holder that makes calls fail',
+    'a holder for which calls are refused',
     refusing(holding()),
     ['`Orders.ship` on web-1 has held `order:7` for 10 s, and 4 calls were refused.'],
   ],
@@ -116,17 +116,12 @@ const incidents: readonly [name: string, now: Partial<Snapshot>, sentences: read
   [
     'a blocked event loop',
     { processes: [process('web-1'), process('web-2', { pauses: { count: 3, longestMs: 11_000 }, lossCount: 10 })] },
-    ['web-2 did not run for 11 s, 3 times in five minutes, and lost 10 locks.'],
+    ['web-2 has lost 10 locks within five minutes.'],
   ],
   [
     'a process that was cut off from the backend',
     { processes: [process('web-1'), process('web-2', { losses: [lost('order:7')], lossCount: 12 })] },
     ['web-2 has lost 12 locks within five minutes, such as that on `order:7`.'],
-  ],
-  [
-    'only the slow network of a process that has lost locks',
-    { processes: [process('web-1'), process('web-2', { latencyMs: 2_000, losses: [lost('a')], lossCount: 1 })] },
-    ['web-2 waits 2 s for an answer of redis.'],
   ],
   [
     'a single skip that an old run has caused',
@@ -162,12 +157,7 @@ const incidents: readonly [name: string, now: Partial<Snapshot>, sentences: read
   [
     'a slow backend',
     { processes: [process('web-1', { latencyMs: 800 }), process('web-2', { latencyMs: 700 })] },
-    ['Redis answers in 800 ms.'],
-  ],
-  [
-    'a slow network of one process',
-    { processes: [process('web-1', { latencyMs: 2_000 }), process('web-2'), process('web-3')] },
-    ['web-1 waits 2 s for an answer of redis.'],
+    ['Redis answers web-1 in 800 ms.'],
   ],
   [
     'a backend that does not answer',
@@ -228,6 +218,7 @@ const healthy: readonly [name: string, now: Partial<Snapshot>][] = [
     },
   ],
   ['a queue whose holders change', { queues: [queue('order:7', { heldMs: 40, waitingMs: 9_000, waiters: 50 })] }],
+  ['a long queue whose holders change', { queues: [queue('order:7', { heldMs: 40, waiters: 500 })] }],
   ['a short wait', { queues: [queue('order:7', { heldMs: 3_000, waitingMs: 2_000 })] }],
   [
     'two waits that look like a circle, but were not at the same time',
@@ -272,35 +263,7 @@ describe('the diagnosis', () => {
     expect(diagnose({ ...calm, ...now })).toEqual([]);
   });
 
-  it.each([
-    ['will be empty', 1_200, '1,000 callers wait for `room:4`. At this pace, its queue will be empty in 50 s.'],
-    ['does not get shorter', 1_000, '1,000 callers wait for `room:4`. They do not get fewer.'],
-  ])('says when a long queue %s', (_name, callersBefore, sentence) => {
-    const snapshot = (at: number, callers: number): Snapshot => {
-      const waiting = [waits('room:4', 'Rooms.book', { waiterCount: callers })];
-      return { ...calm, at, processes: [process('web-1', { waiting })], queues: [queue('room:4', { heldMs: 30 })] };
-    };
-    const [finding] = diagnose(snapshot(20_000, 1_000), [calm, snapshot(10_000, callersBefore)]);
-    expect(finding?.sentence).toBe(sentence);
-  });
-
-  it('explains a long queue behind a reservation, and does not call the reservation hanging', () => {
-    expect(diagnose({ ...calm, queues: [queue('seat:7', { isReserved: true, waiters: 100 })] })).toMatchObject([
-      { sentence: '100 callers wait for `seat:7`.', remedy: expect.stringContaining('is reserved'), isHanging: false },
-    ]);
-  });
-
-  it('calls a refusing holder critical from three refusals, if its process confirms a hold of 30 s', () => {
-    const old = { heldMs: 30_000 };
-    expect(getSeverity(refusing(holding(old)))).toBe('critical');
-    expect(getSeverity(refusing(holding()))).toBe('warning');
-    expect(getSeverity(refusing(holding(old), {}, refused('order:7', 2)))).toBe('warning');
-    expect(getSeverity(refusing(crowded, old))).toBe('warning');
-    expect(diagnose(refusing(holding()))).toMatchObject([{ since: NOW - 10_000, keys: ['order:7'], isHanging: true }]);
-  });
-
   it.each<[string, (agoMs: number) => Partial<ProcessSnapshot>]>([
-    ['a pause', (agoMs) => ({ pauses: { count: 1, longestMs: 9_000, lastAgoMs: agoMs } })],
     ['a lost lock', (agoMs) => ({ losses: [lost('a', { agoMs })], lossCount: 1 })],
     ['a forgotten lock', (agoMs) => ({ losses: [lost('a', { agoMs, reason: 'not-found' })], lossCount: 1 })],
     ['a failed leader', (agoMs) => ({ leaderFailures: [{ key: 'a', error: 'Error', ledMs: 1, agoMs }] })],
@@ -312,28 +275,62 @@ describe('the diagnosis', () => {
     expect(getSeverity(getState(240_000))).toBe('notice');
   });
 
-  it('ends the warning of a failed run with a later success, and keeps that of missed ticks for a while', () => {
-    const getState = (outcome: 'failed' | 'missed'): Partial<Snapshot> => ({
-      jobs: [job([run(25, 'completed'), run(24, outcome, { startedAt: NOW - 60_000 })])],
+  const timedOut = (lastAgoMs: number) => refused('order:7', 4, { timeouts: { count: 3, lastAgoMs } });
+  const skipping = (ranMs: number) => [{ job: 'import', count: 4, blockingRunId: 'abc', since: NOW - ranMs }];
+  const silent = (facts: Partial<ProcessSnapshot>) => [process('web-1', { ageMs: 9_000, activeMs: 0, ...facts })];
+
+  it.each<[string, string | undefined, Partial<Snapshot>]>([
+    ['timeouts behind short holds', 'warning', refusing(holding({ heldMs: 900 }), {}, timedOut(1_000))],
+    ['timeouts behind a long hold', 'warning', refusing(holding(), {}, timedOut(1_000))],
+    ['timeouts a minute ago', undefined, refusing(holding({ heldMs: 900 }), {}, timedOut(59_000))],
+    ['refusals without a wait', 'notice', refusing(holding({ heldMs: 170_000 }))],
+    ['refusals without a wait for minutes', 'warning', refusing(holding({ heldMs: 180_000 }))],
+    ['patient waiters', 'notice', { queues: [queue('order:7', { heldMs: 170_000 })] }],
+    ['patient waiters for minutes', 'warning', { queues: [queue('order:7', { heldMs: 180_000 })] }],
+    ['skipped ticks', 'notice', { skips: skipping(170_000) }],
+    ['skipped ticks for minutes', 'warning', { skips: skipping(180_000) }],
+    [
+      'skipped ticks of a job that always takes that long',
+      'notice',
+      { skips: skipping(600_000), jobs: [job([run(24, 'completed', { ranMs: 500_000 })], { job: 'import' })] },
+    ],
+    [
+      'a loss at maxHoldMs',
+      'warning',
+      { processes: [process('web-1', { losses: [lost('a', { reason: 'max-hold' })], lossCount: 1 })] },
+    ],
+    ['a pause without a loss', 'notice', { processes: [process('web-1', { pauses: { count: 1, longestMs: 9_000 } })] }],
+    ['a slow backend', 'notice', { processes: [process('web-1', { latencyMs: 800 })] }],
+    [
+      'a failed run before a success',
+      'warning',
+      { jobs: [job([run(25, 'completed'), run(24, 'failed', { startedAt: NOW - 60_000 })])] },
+    ],
+    ['silence after a single call', 'notice', { processes: silent({}) }],
+    ['silence after seconds of calls', 'warning', { processes: silent({ activeMs: 3_000 }) }],
+    ['silence with a waiter', 'warning', { processes: silent({ waiting: [waits('a', 'A.b')] }) }],
+    ['silence with a holder', 'warning', { processes: silent(holding()) }],
+  ])('rates %s as %s', (_name, severity, now) => {
+    expect(getSeverity(now)).toBe(severity);
+  });
+
+  it('advises to free a key only in a warning, and never that of a reservation', () => {
+    const reserved = refusing(crowded, { isReserved: true }, timedOut(0));
+    const [notice, warning, ofReservation] = [refusing(holding()), refusing(holding(), {}, timedOut(0)), reserved].map(
+      (each) => diagnose(each)[0],
+    );
+    expect(notice).toMatchObject({ isHanging: false, remedy: expect.not.stringMatching(/free/i) });
+    expect(warning).toMatchObject({
+      isHanging: true,
+      sentence: expect.stringContaining('10 s, and 3 calls timed out.'),
     });
-    expect([getSeverity(getState('failed')), getSeverity(getState('missed'))]).toEqual(['notice', 'warning']);
+    expect(ofReservation).toMatchObject({ isHanging: false, remedy: expect.stringContaining('is reserved') });
   });
 
   it('offers the key of a job only if the run that causes the skips holds it', () => {
-    const queues = [queue('import', { waiters: 0, waitingMs: 0 })];
-    const diagnoseSkips = (blockingRunId: string): unknown =>
-      diagnose({ ...calm, queues, skips: [{ job: 'import', count: 3, blockingRunId }] });
-    expect(diagnoseSkips('abc')).toMatchObject([{ severity: 'critical', keys: ['import'], isHanging: true }]);
-    expect(diagnoseSkips('other')).toMatchObject([{ severity: 'critical', keys: [], isHanging: false }]);
-  });
-
-  it('puts a dead process and its crashed run below the successor that hangs', () => {
-    const processes = [process('web-1', holding()), process('web-2', { ...holding(), ageMs: 20_000 })];
-    const jobs = [job([run(25, 'completed'), run(24, 'crashed', { startedAt: NOW })])];
-    expect(diagnose({ ...calm, processes, jobs, queues: [queue('order:7')] })).toMatchObject([
-      { kind: 'hanging-holder', severity: 'critical' },
-      { kind: 'silent-process', severity: 'warning', keys: [] },
-      { kind: 'crashed-run', severity: 'notice' },
-    ]);
+    const diagnoseSkips = (claim: string): unknown =>
+      diagnose({ ...calm, queues: [queue('import', { claim, waiters: 0, waitingMs: 0 })], skips: skipping(180_000) });
+    expect(diagnoseSkips('abc')).toMatchObject([{ keys: ['import'], isHanging: true }]);
+    expect(diagnoseSkips('other')).toMatchObject([{ keys: [], isHanging: false }]);
   });
 });

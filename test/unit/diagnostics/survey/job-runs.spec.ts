@@ -1,4 +1,4 @@
-import { beforeEach, describe, expect, it } from '@jest/globals';
+import { beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { MemoryBackend } from '../../../../lib/backends/memory/index.js';
 import { LockManager } from '../../../../lib/core/index.js';
 import { readJobRuns } from '../../../../lib/diagnostics/survey/job-runs.js';
@@ -54,18 +54,21 @@ describe('readJobRuns', () => {
     ]);
   });
 
-  it('returns skips from the third, while the run that causes them holds the key', async () => {
+  it('returns skips after five seconds, while the run that causes them holds the key', async () => {
     const lock = await locks.acquire('import');
     await storeJob({ recent: createSkips(2) });
     expect((await readJobRuns(backend)).skips).toEqual([]);
     await storeJob({ recent: createSkips(5), trail: 'ssc' });
-    expect((await readJobRuns(backend)).skips).toMatchObject([{ job: 'import', count: 7 }]);
+    const now = jest.spyOn(Date, 'now').mockReturnValue(Date.now() + 5_000);
+    expect((await readJobRuns(backend).finally(() => now.mockRestore())).skips).toMatchObject([
+      { job: 'import', count: 7 },
+    ]);
     await lock.release();
     expect((await readJobRuns(backend)).skips).toEqual([]);
   });
 
   it.each([
-    { hoursAgo: 0.5, isReplaced: false, count: 0 },
+    { hoursAgo: 0, isReplaced: false, count: 0 },
     { hoursAgo: 2, isReplaced: false, count: 1 },
     { hoursAgo: 2, isReplaced: true, count: 0 },
   ])('returns $count skips beside a run of $hoursAgo hours, with isReplaced: $isReplaced', async (row) => {

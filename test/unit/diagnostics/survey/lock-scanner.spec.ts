@@ -69,10 +69,25 @@ describe('the view model', () => {
     expect(await viewAfter(9)).toMatchObject({ state: 'incomplete', gaps: [{ kind: 'unreported' }] });
   });
 
+  it('does not list a key that has become free since the listing', async () => {
+    await locks.acquire('held');
+    jest.spyOn(backend, 'list').mockImplementation(async function* () {
+      yield* ['free', 'held'];
+    });
+    const { headline, keys } = await viewAfter(0);
+    expect([headline, keys]).toMatchObject([
+      'Nothing is wrong. 1 key locked.',
+      { matching: 1, rows: [{ key: 'held' }] },
+    ]);
+  });
+
   it('puts a refusing holder first, keeps its start, and offers to release long holds except leaders', async () => {
     for (const key of ['leader', 'long', 'short', 'z']) await locks.acquire(key);
     const holding = [holds('leader', 'A.b', { isLeader: true }), holds('long', 'A.b'), holds('z', 'A.b')];
-    const facts = { holding: [...holding, holds('short', 'A.b', { heldMs: 9 })], refusals: [refused('z', 5)] };
+    const facts = {
+      holding: [...holding, holds('short', 'A.b', { heldMs: 9 })],
+      refusals: [refused('z', 5, { timeouts: { count: 1, lastAgoMs: 0 } })],
+    };
     await report(facts);
     const { findings, keys, state } = await viewAfter(0);
     expect(state).toBe('warning');
@@ -96,7 +111,7 @@ describe('the view model', () => {
       await store(`job/${number}`, JSON.stringify({ ...record, recent, lastError }));
     }
     const { headline, jobs } = await viewAfter(0);
-    expect([headline, jobs.total, jobs.rows.length]).toEqual(['1 problem.', 150, 100]);
+    expect([headline, jobs.total, jobs.rows.length]).toEqual(['1 problem: failed run (`250`).', 150, 100]);
     expect(jobs.rows[0]).toMatchObject({ job: '250', severity: 'warning', error: { text: 'Error: no rows', tick } });
     expect(jobs.rows[0]?.runs.map(({ outcome }) => outcome)).toEqual(['crashed', 'completed', 'failed']);
   });
@@ -143,6 +158,6 @@ describe('surveyOnce', () => {
     await locks.acquire('a');
     void trackPromise(locks.acquire('a'));
     await advanceSeconds(6);
-    expect(await watch()).toEqual({ seconds: 5, kinds: ['hanging-holder'] });
+    expect(await watch()).toEqual({ seconds: 5, kinds: ['long-hold'] });
   });
 });

@@ -37,6 +37,7 @@ export function process(host: string, facts: Partial<ProcessSnapshot> = {}): Pro
     refusals: [],
     omitted: { waiting: 0, holding: 0, refusals: 0 },
     activity: { held: [], waiting: [], refused: [], failed: [], lost: [], newestAgoMs: 0 },
+    activeMs: 60_000,
     id: host,
     recordVersion: '1',
     losses: [],
