@@ -210,7 +210,10 @@ async function createClusterConnection({ auth, scheme, url }: Address, hasIoredi
   if (hasIoredis) {
     const { Cluster } = await import('ioredis');
     const redisOptions = { ...credentials, ...(hasTls && { tls: {} }) };
-    return { client: new Cluster([url], { lazyConnect: true, redisOptions }) };
+    // The default lookup would replace the host by its IP address, for which a certificate is not valid.
+    return {
+      client: new Cluster([url], { lazyConnect: true, redisOptions, dnsLookup: (host, done) => done(null, host) }),
+    };
   }
   const { createCluster } = await import('redis');
   const defaults = { ...credentials, ...(hasTls && { socket: { tls: true } as const }) };

@@ -1,6 +1,5 @@
 import { wrapBackendError } from '../errors/lock-backend.error.js';
 import { LockConfigError } from '../errors/lock-config.error.js';
-import { isLockError } from '../errors/lock.error.js';
 import { LockNotAcquiredError } from '../errors/lock-not-acquired.error.js';
 import { markThrownByBody } from '../errors/lock.error.js';
 import { quote } from '../errors/messages.js';
@@ -279,6 +278,7 @@ export class LockManager {
    *
    * @throws the errors of `reserve` for one key. After a LockBackendError or a crash, some keys may stay reserved until
    * their time is over. Repeat the call with the same owner, or release them.
+   * @experimental A minor version may change the call with a list. The call for one key is stable.
    */
   reserve(keys: readonly string[], options: ReserveOptions): Promise<ReserveManyResult>;
   reserve(keys: LockKeys, options: ReserveOptions): Promise<ReserveResult | ReserveManyResult>;
@@ -298,6 +298,7 @@ export class LockManager {
    * missing. None is extended then, unless that one has ended during the call.
    *
    * @throws the errors of `extendReservation` for one reservation. After a LockBackendError, some may be extended.
+   * @experimental A minor version may change the call with a list. The call for one key is stable.
    */
   extendReservation(
     targets: readonly ReservationTarget[],
@@ -320,6 +321,7 @@ export class LockManager {
    * keeps its keys locked until it ends.
    *
    * @throws the errors of `extendReservation`.
+   * @experimental A minor version may change the call with a list. The call for one key is stable.
    */
   releaseReservation(targets: ReservationTargets, options: ReservationCallOptions = NO_OPTIONS): Promise<boolean> {
     return this.reservations.release(targets, options);
@@ -336,6 +338,7 @@ export class LockManager {
    * @throws LockConfigError if the call has a transaction and is nested in another call of this method, whose keys that
    * transaction would not fence.
    * @throws the other errors of `run` and `extendReservation`.
+   * @experimental A minor version may change the call with a list. The call for one key is stable.
    */
   runWithReservation<T>(targets: ReservationTargets, body: Body<T>): Promise<T>;
   runWithReservation<T>(targets: ReservationTargets, options: ReservationRunOptions, body: Body<T>): Promise<T>;
@@ -606,7 +609,7 @@ export class LockManager {
   }
 }
 
-/** A lock error before the body comes from the fence, such as for a missing table, and counts as a failed call. */
+/** An error before the body comes from the database or from the fence, and counts as a failed call. */
 function wrapInTransaction<T>(
   runtime: Runtime,
   transactions: TransactionRunner,
@@ -622,7 +625,7 @@ function wrapInTransaction<T>(
     try {
       return await transactions.run(lock, start, options === true ? {} : options);
     } catch (error) {
-      if (!hasStarted && isLockError(error) && !lock.signal.aborted) runtime.recordFailedCall(error);
+      if (!hasStarted && !lock.signal.aborted) runtime.recordFailedCall(error);
       throw error;
     }
   };

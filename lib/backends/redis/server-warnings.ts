@@ -24,7 +24,9 @@ export function getServerWarnings(info: string, isCluster: boolean): string[] {
         'goes on granting locks, which a failover forgets. Set min-replicas-to-write and min-replicas-max-lag.',
     );
   }
-  if (fields.get('redis_mode') === 'cluster' && !isCluster) warnings.push(CLUSTER_NODE_WARNING);
+  // Valkey has renamed the field.
+  const mode = fields.get('redis_mode') ?? fields.get('server_mode');
+  if (mode === 'cluster' && !isCluster) warnings.push(CLUSTER_NODE_WARNING);
   const version = fields.get('redis_version') ?? '';
   const minVersion = isCluster ? '7.0 in a Cluster' : '6.2';
   if (!fields.has('valkey_version') && parseFloat(version) < parseFloat(minVersion)) {

@@ -364,7 +364,7 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
     const isRefused = isRefusal(waiter, reason, isAborted);
     // `runWithReservation` may retry after a refusal, so it reports the last one itself.
     const isReported = !isRefused || isAborted || request.reservationSequence === undefined;
-    const isTimeout = isAborted ? waitedMs >= MIN_ABORTED_WAIT_MS : request.waitMs > 0;
+    const isTimeout = isAborted ? isTimeoutError(reason) || waitedMs >= MIN_ABORTED_WAIT_MS : request.waitMs > 0;
     if (isRefused && isReported) refusals.record(this.key, request.operation, startedAt + waitedMs, isTimeout);
     this.backlog.delete(waiter);
     this.reassignOrRelease(waiter);
@@ -485,6 +485,11 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
 function isRefusal({ initialAhead, request }: LocalWaiter, reason: unknown, isAborted: boolean): boolean {
   if (isAborted) return initialAhead !== undefined && !request.isLeader;
   return reason instanceof LockNotAcquiredError && reason.reason === 'busy';
+}
+
+/** Returns whether the reason of an abort is that of `AbortSignal.timeout()`. */
+function isTimeoutError(reason: unknown): boolean {
+  return reason instanceof DOMException && reason.name === 'TimeoutError';
 }
 
 /** A claim can pass only between requests with the same mode and the same `leaseMs`. */

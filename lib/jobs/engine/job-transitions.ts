@@ -366,10 +366,16 @@ function addOutcomes(
   };
 }
 
-/** Keeps some older problems too, because a frequent job would displace them before anyone has seen them. */
+/**
+ * Keeps some older problems too, because a frequent job would displace them before anyone has seen them. The latest
+ * completed run always stays, because it tells how long a run usually takes.
+ */
 function trimRecent(entries: readonly OutcomeEntry[]): readonly OutcomeEntry[] {
-  const problems = entries
-    .slice(LATEST_OUTCOME_COUNT)
-    .filter(({ outcome }) => !['completed', 'skipped'].includes(outcome));
-  return [...entries.slice(0, LATEST_OUTCOME_COUNT), ...problems.slice(0, MAX_OLDER_PROBLEMS)];
+  const older = entries.slice(LATEST_OUTCOME_COUNT);
+  const problems = older
+    .filter(({ outcome }) => !['completed', 'skipped'].includes(outcome))
+    .slice(0, MAX_OLDER_PROBLEMS);
+  const lastCompleted = entries.find(({ outcome }) => outcome === 'completed');
+  const kept = older.filter((entry) => entry === lastCompleted || problems.includes(entry));
+  return [...entries.slice(0, LATEST_OUTCOME_COUNT), ...kept];
 }

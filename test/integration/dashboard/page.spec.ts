@@ -108,7 +108,7 @@ describe('the page', () => {
     await page.locator('#queue').getByRole('button', { name: 'Free the key…' }).click();
     await page.getByRole('dialog').waitFor();
     expect(await page.locator('#queue h2').textContent()).toBe(HOSTILE.replaceAll('\u202e', '\\u{202e}'));
-    expect(await page.title()).toBe('(1) Locks');
+    expect(await page.title()).toBe('Locks');
     expect(await page.locator('img, main script, main b').count()).toBe(0);
     expect(consoleProblems).toEqual([]);
     await close();
@@ -230,9 +230,11 @@ describe('the page', () => {
     const { page, close } = await show(() => TROUBLED);
     expect(await page.title()).toBe('(2) Locks');
     expect(await page.locator('#figures .value').allTextContents()).toEqual(['6', '4', '291', '0', '0']);
-    expect(await page.getByRole('img', { name: 'Refused: 291 in five minutes, at most 31 in 10 s' }).count()).toBe(1);
+    expect(
+      await page.getByRole('img', { name: 'Refused: 291 calls in five minutes, at most 31 in 10 s' }).count(),
+    ).toBe(1);
     const finding = page.locator('.finding').first();
-    expect(await finding.innerText()).toMatch(/^CRITICAL\s+since 03:10 \(2 min\)/);
+    expect(await finding.innerText()).toMatch(/^WARNING\s+since 03:10 \(2 min\)/);
     expect(await finding.locator('strong code').allTextContents()).toEqual(['Orders.ship', 'order:4711']);
     expect(await page.locator('body').textContent()).not.toContain('`');
     const jobs = page.locator('#jobs tbody tr');

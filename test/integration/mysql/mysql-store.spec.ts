@@ -169,7 +169,7 @@ describe.each([
   });
 
   describe('rows that another transaction has locked', () => {
-    it.each(['updates', 'insertions'])('keep only one of three connections waiting for %s', async (kind) => {
+    it.each(['updates', 'insertions'])('make %s fail as writes that had no effect', async (kind) => {
       const table = createTableName();
       const store = open({ table });
       const keys = createKeys(3);
@@ -181,8 +181,8 @@ describe.each([
           captureError(store.write(createWrite(key, B, kind === 'insertions' ? null : versions[n]!, true))),
         ),
       );
-      expect(errors.filter(({ message }) => /lock wait timeout/i.test(message))).toHaveLength(1);
-      expect(errors.filter((error) => error instanceof NotSentError)).toHaveLength(2);
+      expect(errors.filter((error) => error instanceof NotSentError)).toHaveLength(3);
+      expect(errors.filter(({ message }) => /lock timeout/.test(message))).toHaveLength(3);
     });
 
     it('do not keep the cleanup from removing other rows', async () => {
@@ -578,7 +578,7 @@ describe.each([
       await other.query('START TRANSACTION');
       await other.query(`SELECT * FROM ${table} WHERE lock_key = 'held' FOR UPDATE`);
       const error = await captureError(store.write(createWrite('held', B, first, true)));
-      expect(error.message).toMatch(/lock wait timeout/i);
+      expect(error.message).toMatch(/lock timeout/);
       await other.query('COMMIT');
       await other.end();
       expect(await store.read('held')).toEqual({ version: first, value: A, ageMs, writtenAt: expect.any(Number) });

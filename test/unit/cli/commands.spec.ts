@@ -131,17 +131,13 @@ describe('status', () => {
     });
   });
 
-  it('names a long hold, and exits with 1 when it has lasted for minutes', async () => {
+  it('names a long hold that has failed no call, and exits with 0', async () => {
     await hang('order:7');
-    expect(await run(['status'])).toMatchObject({ code: 0, stdout: expect.stringContaining('NOTICE') });
-    await advanceSeconds(180);
     expect(await run(['status'])).toMatchObject({
-      code: 1,
-      stdout: expect.stringMatching(
-        /1 problem: long hold \(`order:7`\)\.[^]+WARNING since 2030-01-01 03:0\d:\d\d UTC.+\n {2}`Orders\.ship`/,
-      ),
+      code: 0,
+      stdout: expect.stringMatching(/NOTICE since 2030-01-01 03:00:\d\d UTC.+\n {2}`Orders\.ship`/),
     });
-    expect(await runJson(['status'])).toMatchObject({ code: 1, json: { findings: [{ keys: ['order:7'] }] } });
+    expect(await runJson(['status'])).toMatchObject({ code: 0, json: { findings: [{ keys: ['order:7'] }] } });
   });
 
   it('says what it could not check, and exits with 4', async () => {

@@ -3,7 +3,15 @@ import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals
 import { Injectable, type Provider } from '@nestjs/common';
 import { Interval, ScheduleModule } from '@nestjs/schedule';
 import { Test, type TestingModule } from '@nestjs/testing';
-import { JobScheduler, LeaderElection, type Lock, LockModule, LockService, OnOneInstance } from 'nestjs-locked';
+import {
+  JobScheduler,
+  LeaderElection,
+  type Lock,
+  LockModule,
+  type LockModuleOptions,
+  LockService,
+  OnOneInstance,
+} from 'nestjs-locked';
 import type { LockBackend } from 'nestjs-locked/backend';
 import { LockDashboardModule } from 'nestjs-locked/dashboard';
 import { MemoryBackend } from 'nestjs-locked/memory';
@@ -93,10 +101,10 @@ async function closeReplicas(): Promise<void> {
   await Promise.all([...[...replicas].map(({ module }) => module.close()), advanceSeconds(10)]);
 }
 
-async function start(providers: Provider[] = []): Promise<Replica> {
+async function start(providers: Provider[] = [], options: LockModuleOptions = {}): Promise<Replica> {
   const replica = new Replica();
   const imports = [
-    LockModule.forRoot({ backend: replica.connect(), drainMs: 0 }),
+    LockModule.forRoot({ backend: replica.connect(), drainMs: 0, ...options }),
     LockDashboardModule.forRoot({ insecure: true }),
     ScheduleModule.forRoot(),
   ];
@@ -204,6 +212,43 @@ describe('the page', () => {
     expect([figures.waiting.value, findings]).toMatchObject([5, [{ kind: 'long-hold' }]]);
   });
 
+  it('measures for how long a hold has blocked others, and not for how long it has lasted', async () => {
+    const web = await start();
+    void trackPromise(web.locks.run('order:1', hang));
+    await pass(10);
+    serve(web);
+    await pass(190);
+    void trackPromise(web.locks.run('order:1', { waitMs: Infinity }, hang));
+    await pass(10);
+    expect(await web.summarize()).toEqual(['ok', 'notice long-hold']);
+    await pass(180);
+    expect(await web.summarize()).toContain('warning long-hold');
+  });
+
+  it('counts a short wait that AbortSignal.timeout() ends as a timeout, which is not the fault of a later hold', async () => {
+    const web = await start();
+    const lock = await web.locks.acquire('order:1');
+    const controller = new AbortController();
+    void trackPromise(web.locks.run('order:1', { signal: controller.signal }, hang));
+    await pass(0.5);
+    controller.abort(new DOMException('The operation timed out', 'TimeoutError'));
+    await lock.release();
+    await pass(6);
+    for (let count = 0; count < 2; count += 1) void trackPromise(web.locks.run('order:1', hang));
+    await pass(10);
+    expect((await web.summarize()).slice(1)).toEqual(['warning timeouts']);
+  });
+
+  it('counts the calls whose transaction cannot begin', async () => {
+    const run = (): Promise<never> => Promise.reject(new Error('no route to postgres://app:sesame@db'));
+    const web = await start([], { transactions: { assertNotInTransaction: () => undefined, run } });
+    void trackPromise(web.locks.run('order:1', { transaction: true }, hang));
+    await pass(6);
+    const { findings } = await web.look();
+    expect(findings).toMatchObject([{ severity: 'warning', sentence: expect.stringMatching(/1 call.+no route/) }]);
+    expect(JSON.stringify(findings)).not.toContain('sesame');
+  });
+
   it('names no leader whose work fails because it is stopped', async () => {
     const [web, old] = [await start(), await start()];
     const lead = ({ signal }: Lock): Promise<never> => once(signal, 'abort').then(() => Promise.reject(new Error()));
@@ -301,6 +346,14 @@ describe('the jobs on the page', () => {
     await canary.stop();
     await pass(120);
     expect(await web.summarize()).not.toContain('warning overdue-job');
+  });
+
+  it('include no warning for a job that always takes four minutes, and skips its ticks meanwhile', async () => {
+    const worker = await start();
+    const run = (): Promise<void> => new Promise((resolve) => setTimeout(resolve, 240_000));
+    await worker.module.get(JobScheduler).set('billing', { cron: '*/10 * * * * *', withoutOverlapping: true }, run);
+    await pass(470);
+    expect(await worker.summarize()).toEqual(['ok', 'notice repeated-skips']);
   });
 
   it('include a run that hangs long before the next tick', async () => {

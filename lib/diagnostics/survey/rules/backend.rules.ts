@@ -22,7 +22,7 @@ export function detectUnavailableBackend({ backend, backendError, probeError }: 
   return [{ ...problem, kind: 'backend-refuses-locks', sentence, remedy }];
 }
 
-/** Sums up the calls that have failed because of the backend or of their fence. The cause is that of the latest. */
+/** Sums up the calls that have failed because of the backend or their transaction. The cause is that of the latest. */
 export function detectFailedCalls({ backend, processes }: Snapshot): readonly Problem[] {
   const failures = processes
     .filter(isInSameNamespace)
@@ -38,10 +38,9 @@ export function detectFailedCalls({ backend, processes }: Snapshot): readonly Pr
   const { agoMs, message, process: processInfo } = latest;
   const count = failures.reduce((sum, failure) => sum + failure.count, 0);
   const sentence =
-    `${formatCount(count, 'call')} failed because of ${backend}, the last ${formatDuration(agoMs)} ago on ` +
+    `${formatCount(count, 'call')} failed before the locked code ran, the last ${formatDuration(agoMs)} ago on ` +
     `${formatProcessName(processInfo, processes)}: ${formatReason(message)}.`;
-  const remedy =
-    'Their locked code did not run. Unless the message names another cause, check the server and the connection to it.';
+  const remedy = `Check ${backend} and the connection to it, unless the message is about the database of a transaction.`;
   const severity = agoMs < FAILED_CALLS_WARNING_MS ? 'warning' : 'notice';
   return [{ kind: 'failed-calls', severity, subject: backend, agoMs, sentence, remedy }];
 }

@@ -7,6 +7,7 @@ import {
   findReportedHolder,
   hasOnlyLeaderCandidates,
   hasReportedAllHolds,
+  isLivePeer,
   LONG_HOLD_MS,
   type Refusals,
   type ReportedHolder,
@@ -23,7 +24,7 @@ interface LongHold {
 
 /**
  * Finds the keys that hold up callers. A key is a warning if calls have timed out on it. A long hold for which callers
- * only wait, or were refused at once as they had asked, is a notice until it has lasted `BLOCKING_WARNING_MS`.
+ * only wait, or were refused at once as they had asked, is a notice until that has lasted `BLOCKING_WARNING_MS`.
  */
 export function detectBlockedKeys(snapshot: Snapshot): readonly Problem[] {
   const { processes, queues } = snapshot;
@@ -34,8 +35,12 @@ export function detectBlockedKeys(snapshot: Snapshot): readonly Problem[] {
     const hasTimeouts = refusals !== undefined && refusals.lastTimeoutAgoMs < FAILED_CALLS_WARNING_MS;
     const hold = queue && findLongHold(snapshot, queue);
     const effect = hold && describeEffect(snapshot, hold, refusals);
-    if (hold === undefined || effect === undefined) return hasTimeouts ? describeTimeouts(key, refusals, queue) : [];
-    const severity = hasTimeouts || hold.heldMs >= BLOCKING_WARNING_MS ? 'warning' : 'notice';
+    // Timeouts from before the hold are not its fault.
+    if (hasTimeouts && (!hold || refusals.lastTimeoutAgoMs >= hold.heldMs))
+      return describeTimeouts(key, refusals, queue);
+    if (hold === undefined || effect === undefined) return [];
+    const severity =
+      hasTimeouts || getBlockingMs(snapshot, hold, refusals) >= BLOCKING_WARNING_MS ? 'warning' : 'notice';
     return { kind: 'long-hold', severity, ...describeLongHold(snapshot, hold, effect, severity === 'warning') };
   });
   return problems.toSorted((a, b) => (a.since ?? snapshot.now) - (b.since ?? snapshot.now));
@@ -50,6 +55,18 @@ function findLongHold({ processes }: Snapshot, queue: QueueSnapshot): LongHold |
   if (reported === undefined && hasReportedAllHolds(holderProcesses[0], processes)) return undefined;
   const confirmedMs = reported?.heldMsAtReport ?? Math.min(queue.heldMs, Math.max(queue.observedMs, queue.waitingMs));
   return confirmedMs < LONG_HOLD_MS ? undefined : { queue, reported, heldMs: reported?.heldMs ?? queue.heldMs };
+}
+
+/** Returns the longest wait for a hold, or the age of the hold at its latest refusal if that is greater. */
+function getBlockingMs({ processes }: Snapshot, { heldMs, queue }: LongHold, refusals: Refusals | undefined): number {
+  const refusingMs = refusals === undefined ? 0 : heldMs - refusals.lastAgoMs;
+  // A waiter in the holder's process may have no claim in the queue.
+  const waits = processes
+    .filter(isLivePeer)
+    .flatMap(({ ageMs, waiting }) =>
+      waiting.filter(({ key }) => key === queue.key).map(({ waitingMs }) => waitingMs + ageMs),
+    );
+  return Math.min(heldMs, Math.max(queue.waitingMs, refusingMs, ...waits));
 }
 
 /** Returns the end of a sentence that says what a hold does to other callers, or undefined if it does nothing. */
@@ -103,7 +120,7 @@ function describeLongHold(
 function getRemedy(holder: ReportedHolder | undefined, mayHang: boolean): string {
   if (holder?.isLeader)
     return 'It is a leader, which keeps its key for as long as it runs. Give the other callers another key.';
-  if (!mayHang) return 'No call has failed because of it. If the work takes this long, nothing needs to be done.';
+  if (!mayHang) return 'No call is failing because of it. If the work takes this long, nothing needs to be done.';
   if (holder?.hasBody === false)
     return 'If its code has ended, a release is missing: use `run()` or `await using`. Free the key to let the next caller go on.';
   return (

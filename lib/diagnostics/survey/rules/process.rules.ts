@@ -77,10 +77,10 @@ function wasBusy({ activeMs, holding, waiting }: ProcessSnapshot): boolean {
 export function detectLostLocks({ backend, now, processes }: Snapshot): readonly Problem[] {
   return processes.filter(isInSameNamespace).flatMap((report) => {
     const { ageMs, id, lossCount, losses, process: processInfo } = report;
-    if (lossCount === 0 || losses.some(isLostByBackend)) return [];
     // The list may lack the counted losses, because it has a size limit and also contains forced releases.
     const counted = losses.filter(({ reason }) => reason !== 'forced');
     const [latest] = counted;
+    if (lossCount === 0 || (latest !== undefined && isLostByBackend(latest))) return [];
     const exampleText = latest === undefined ? '' : `, such as that on ${formatAsCode(latest.key)}`;
     const name = formatProcessName(processInfo, processes);
     const sentence = `${name} has lost ${formatCount(lossCount, 'lock')} within five minutes${exampleText}.`;

@@ -205,7 +205,8 @@ export const reservationsCases = [
   defineTimingSensitiveSingleCase('a waiter keeps its place behind a reservation of 400 days', async (context) => {
     const key = context.createReservableKey();
     const [client, other] = await context.connectTwo();
-    const leaseMs = 3 * context.shortLeaseMs;
+    // The waiter sleeps for half of its lease, and the other half must outlast a pause before and after that sleep.
+    const leaseMs = 4 * context.shortLeaseMs;
     const reservation = context.createReservation(client, key, { ttlMs: MAX_TTL_MS });
     await reservation.reserveAndExpectCreated();
     const waiter = context.createClaim(other, key, { leaseMs });

@@ -284,9 +284,13 @@ describe('the diagnosis', () => {
     ['timeouts behind a long hold', 'warning', refusing(holding(), {}, timedOut(1_000))],
     ['timeouts a minute ago', undefined, refusing(holding({ heldMs: 900 }), {}, timedOut(59_000))],
     ['refusals without a wait', 'notice', refusing(holding({ heldMs: 170_000 }))],
-    ['refusals without a wait for minutes', 'warning', refusing(holding({ heldMs: 180_000 }))],
+    [
+      'refusals without a wait for minutes',
+      'warning',
+      refusing(holding({ heldMs: 190_000 }), {}, refused('order:7', 1, { firstAgoMs: 0, lastAgoMs: 0 })),
+    ],
     ['patient waiters', 'notice', { queues: [queue('order:7', { heldMs: 170_000 })] }],
-    ['patient waiters for minutes', 'warning', { queues: [queue('order:7', { heldMs: 180_000 })] }],
+    ['patient waiters for minutes', 'warning', { queues: [queue('order:7', { heldMs: 180_000, waitingMs: 180_000 })] }],
     ['skipped ticks', 'notice', { skips: skipping(170_000) }],
     ['skipped ticks for minutes', 'warning', { skips: skipping(180_000) }],
     [
