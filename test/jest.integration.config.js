@@ -1,5 +1,6 @@
 // The configuration of "npm run test:integration": the specs that .ci/run runs in addition to those of "npm test".
 import { defineConfig, GATE_LIMITS } from './support/jest/define-config.mjs';
+import { SLOW_SPECS } from './support/jest/slow-specs.mjs';
 
 export default defineConfig({
   limits: GATE_LIMITS,
@@ -13,6 +14,7 @@ export default defineConfig({
       phase: 'real-time',
       excluded: ['integration/redis', 'integration/zookeeper', 'integration/postgres', 'integration/dashboard'],
     },
+    { name: 'slow', specs: SLOW_SPECS, phase: 'real-time' },
     { name: 'fault-injection', folder: 'fault-injection', phase: 'real-time' },
   ],
 });

@@ -24,7 +24,10 @@ jobs:
       image: node:20-bookworm
       options: --init --shm-size=1g
     steps:
+      # The upgrade test builds an older commit.
       - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - uses: mamba-org/setup-micromamba@v2
       - run: npm run ${{ matrix.script }}

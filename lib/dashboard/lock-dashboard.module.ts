@@ -76,6 +76,8 @@ function copyHandler(name: (typeof HANDLER_NAMES)[number]): PropertyDescriptor {
  * each problem, and how to fix the problem. The page can also force-release the key of a holder that hangs. If a caller
  * in this process times out after a long wait or loses a lock, the module also writes the problems that it finds to the
  * log.
+ *
+ * @experimental A minor version may change the findings: their kinds, their severities and when they appear.
  */
 @Module({})
 export class LockDashboardModule extends ConfigurableModuleClass {

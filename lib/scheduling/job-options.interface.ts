@@ -22,7 +22,11 @@ export interface OnOneInstanceOptions<Provider = unknown> extends JobOptions<Pro
   readonly catchUpMs?: number | undefined;
 }
 
-/** Options of `JobScheduler.set`. */
+/**
+ * Options of `JobScheduler.set`.
+ *
+ * @experimental A minor version may change this API.
+ */
 export interface ScheduledJobOptions extends Omit<OnOneInstanceOptions, 'key'> {
   /** A cron expression as for `@Cron`, such as `'0 3 * * *'`, or the date of a job that runs once. */
   readonly cron: string | Date;

@@ -53,6 +53,8 @@ interface JobSettings {
  *
  * A call affects only this replica, so make the same calls on every replica. Calls for one key take effect in the
  * order in which they were made. Cron expressions need the package `cron`, but not ScheduleModule.
+ *
+ * @experimental A minor version may change this API.
  */
 export class JobScheduler {
   private readonly runtimeJobs = new Map<string, RuntimeJob>();

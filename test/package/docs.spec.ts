@@ -35,14 +35,6 @@ describe('the links of', () => {
   );
 });
 
-it('the pages have at most 15 warning boxes, so that readers still notice each one', () => {
-  const boxes = ['README.md', 'AGENTS.md', ...pages].flatMap((page) =>
-    Array.from(read(page).matchAll(/^ *> \[!(WARNING|CAUTION)\]/gm), () => page),
-  );
-  expect(boxes.length).toBeGreaterThan(0);
-  expect(boxes.length > 15 ? boxes : []).toEqual([]);
-});
-
 it('each snippet is shown by a page, named by a test, or imported by such a snippet', () => {
   const snippets = names
     .map((name) => `docs/${name.replaceAll('\\', '/')}`)

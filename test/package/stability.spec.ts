@@ -5,6 +5,10 @@ import { readPackageJson, readSourceFiles } from '../support/source.js';
 /** The entry points that a minor version may change. See docs/versions.md. */
 const EXPERIMENTAL = ['./backend', './conformance', './nestjs-locks', './shared-memory'];
 
+/** The exports of the other entry points that a minor version may change. */
+const EXPERIMENTAL_EXPORT =
+  /^(from[A-Z]\w+|\w+AdapterOptions|TransactionHostLike|JobScheduler|ScheduledJobOptions|ReserveManyResult|ReservationTargets|LockDashboardModule)$/;
+
 const RE_EXPORT = /^export (?:type )?(?:\*|\{([^}]+)\}) from '([^']+)\.js'/gm;
 const DECLARATION = /^(\/\*\*(?:(?!\*\/)[^])*\*\/\n)?(?:@.*\n)*export (?:abstract |async )?\w+ (\w+)/gm;
 
@@ -30,13 +34,14 @@ const entries = Object.entries(readPackageJson().exports).flatMap(([subpath, tar
 );
 
 it.each(entries)(
-  'the exports of $subpath have the tag @experimental exactly if the entry point is experimental',
+  'the exports of $subpath have the tag @experimental exactly if they are experimental',
   ({ subpath, file }) => {
     const docstrings = [...findDocstrings(file)];
     expect(docstrings).not.toEqual([]);
     const wrong = docstrings.filter(
-      ([, docstring]) =>
-        docstring === undefined || /@experimental \w/.test(docstring) !== EXPERIMENTAL.includes(subpath),
+      ([name, docstring]) =>
+        docstring === undefined ||
+        /@experimental \w/.test(docstring) !== (EXPERIMENTAL.includes(subpath) || EXPERIMENTAL_EXPORT.test(name)),
     );
     expect(wrong.map(([name]) => name)).toEqual([]);
   },

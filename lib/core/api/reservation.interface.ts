@@ -53,7 +53,11 @@ export type ReserveResult =
     }
   | ReserveRefusal;
 
-/** The result of `reserve` for a list of keys: all reservations, or who has one of the keys. */
+/**
+ * The result of `reserve` for a list of keys: all reservations, or who has one of the keys.
+ *
+ * @experimental A minor version may change this API.
+ */
 export type ReserveManyResult =
   | {
       readonly reserved: true;
@@ -108,5 +112,9 @@ export interface KeyHolder {
  */
 export type ReservationTarget = string | { readonly handle: string } | { readonly key: string; readonly owner: string };
 
-/** One reservation, or a list of at most 100. */
+/**
+ * One reservation, or a list of at most 100.
+ *
+ * @experimental A minor version may change this API.
+ */
 export type ReservationTargets = ReservationTarget | readonly ReservationTarget[];

@@ -21,6 +21,7 @@ export interface DrizzleDatabaseLike {
  * a lock inside a transaction of the application.
  *
  * @throws LockConfigError if the argument is no supported database of Drizzle, or an option is invalid.
+ * @experimental A minor version may change this API.
  */
 export function fromDrizzle(db: DrizzleDatabaseLike, options: OrmAdapterOptions = {}): TransactionRunner {
   assertClient<DrizzleDatabase>(

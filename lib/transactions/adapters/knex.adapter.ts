@@ -21,6 +21,7 @@ export interface KnexLike {
  *
  * @throws LockConfigError if the argument is no instance of Knex, its database is not supported, or an option is
  * invalid.
+ * @experimental A minor version may change this API.
  */
 export function fromKnex(knex: KnexLike, options: OrmAdapterOptions = {}): TransactionRunner {
   assertClient<Knex>(knex, ['raw', 'transactionProvider'], 'fromKnex() needs the result of knex()');

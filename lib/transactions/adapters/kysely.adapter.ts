@@ -27,6 +27,7 @@ const DIALECTS_BY_STATEMENT = new Map<string, SqlDialect>([
  * notices a lock inside a transaction of the application, unless `db.startTransaction()` has started that transaction.
  *
  * @throws LockConfigError if the argument is no `Kysely`, its database is not supported, or an option is invalid.
+ * @experimental A minor version may change this API.
  */
 export function fromKysely(db: KyselyLike, options: OrmAdapterOptions = {}): TransactionRunner {
   assertClient<Kysely>(

@@ -33,6 +33,7 @@ export interface MikroOrmEntityManagerLike {
  *
  * @throws LockConfigError if the argument is no `EntityManager`, its database is not supported, or an option is
  * invalid.
+ * @experimental A minor version may change this API.
  */
 export function fromMikroOrm(
   em: MikroOrmEntityManagerLike,

@@ -50,7 +50,11 @@ interface MongooseConnection extends MongooseClientLike, Connection {
   collection(name: string): FenceCollection;
 }
 
-/** Options of `fromMongoose`. */
+/**
+ * Options of `fromMongoose`.
+ *
+ * @experimental A minor version may change this API.
+ */
 export interface MongooseAdapterOptions extends Pick<OrmAdapterOptions, 'host' | 'insideTransaction'> {
   /**
    * How many times a transaction is retried under the same lock if MongoDB reports a transient error, such as a write
@@ -111,6 +115,7 @@ const ERROR_CODES = {
  *
  * @throws LockConfigError if an option is invalid, or if Mongoose is older than 8.5. A call fails with LockConfigError
  * if the server is standalone.
+ * @experimental A minor version may change this API.
  */
 export function fromMongoose(connection: MongooseClientLike, options: MongooseAdapterOptions = {}): TransactionRunner {
   assertClient<MongooseConnection>(

@@ -22,6 +22,7 @@ export interface PrismaClientLike {
  * the application.
  *
  * @throws LockConfigError if the argument is no `PrismaClient`, its database is not supported, or an option is invalid.
+ * @experimental A minor version may change this API.
  */
 export function fromPrisma(prisma: PrismaClientLike, options: OrmAdapterOptions = {}): TransactionRunner {
   assertClient<PrismaClient>(

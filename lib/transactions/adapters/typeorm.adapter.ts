@@ -15,7 +15,11 @@ export interface TypeOrmDataSourceLike {
   readonly initialize: OrmMethod;
 }
 
-/** Options of `fromTypeOrm`. */
+/**
+ * Options of `fromTypeOrm`.
+ *
+ * @experimental A minor version may change this API.
+ */
 export interface TypeOrmAdapterOptions extends OrmAdapterOptions {
   /**
    * The function `runInTransaction` of `typeorm-transactional`. It is required if the application uses that package.
@@ -35,6 +39,7 @@ const OPTION_RULES: OptionRules<TypeOrmAdapterOptions> = { ...ADAPTER_OPTION_RUL
  * `transaction()`, and in a subscriber of a write that has a transaction.
  *
  * @throws LockConfigError if the argument is no `DataSource`, its database is not supported, or an option is invalid.
+ * @experimental A minor version may change this API.
  */
 export function fromTypeOrm(dataSource: TypeOrmDataSourceLike, options: TypeOrmAdapterOptions = {}): TransactionRunner {
   assertClient<DataSource>(dataSource, ['createQueryRunner', 'initialize'], 'fromTypeOrm() needs a DataSource');
