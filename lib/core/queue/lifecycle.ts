@@ -92,8 +92,10 @@ export class Lifecycle {
     const startedAt = clock.now();
     if (backend.usesApplicationClient) this.revokeLocks(this.drainStartedAt);
     const writes = Promise.all([pendingWrites.wait(), backend.usesApplicationClient && openClaims.wait()]);
-    await waitWithTimeout(timers, Math.min(PROBE_TIMEOUT_MS, this.cleanupTimeoutMs / 2), writes);
-    this.cleanupTimeoutMs -= Math.min(clock.now() - startedAt, this.cleanupTimeoutMs / 2);
+    // The application closes its client next, so there is no use in saving time for the close.
+    const timeoutMs = backend.usesApplicationClient ? this.cleanupTimeoutMs : this.cleanupTimeoutMs / 2;
+    await waitWithTimeout(timers, timeoutMs, writes);
+    this.cleanupTimeoutMs -= Math.min(clock.now() - startedAt, timeoutMs);
   }
 
   /** See `LockManager.close`. */

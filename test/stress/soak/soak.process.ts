@@ -3,7 +3,7 @@ import 'reflect-metadata';
 import { randomUUID } from 'node:crypto';
 import { readdirSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { setFlagsFromString } from 'node:v8';
+import { getHeapCodeStatistics, setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { Injectable, Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
@@ -19,6 +19,7 @@ export interface Settings {
 }
 
 export interface Sample {
+  /** Without compiled code, because V8 goes on optimizing rarely used functions for longer than the test runs. */
   readonly heapBytes: number;
   /** The open file descriptors, and the timers and requests that keep the process alive. */
   readonly handles: number;
@@ -124,7 +125,8 @@ const collectGarbage = runInNewContext('gc') as () => void;
 process.on('message', () => {
   collectGarbage();
   collectGarbage();
-  const { heapUsed: heapBytes } = process.memoryUsage();
+  const code = getHeapCodeStatistics();
+  const heapBytes = process.memoryUsage().heapUsed - code.code_and_metadata_size - code.bytecode_and_metadata_size;
   const handles = readdirSync('/dev/fd').length + process.getActiveResourcesInfo().length;
   const sample: Sample = { heapBytes, handles, done, errors: [...errors] };
   process.send!(sample);
