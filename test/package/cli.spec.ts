@@ -124,7 +124,8 @@ describe('the installed command beside an application', () => {
       void waiting.catch(() => undefined);
       await until('status names the holder', async () => {
         const { code, stdout } = await run(['status', '--json'], { env });
-        return code === 1 && stdout.includes('`Orders.ship`') && stdout.includes('`order:7`');
+        // No call has failed, so the hold is only a notice.
+        return code === 0 && stdout.includes('`Orders.ship`') && stdout.includes('`order:7`');
       });
       await expectOutput(['list'], 0, /order:7 .*Orders\.ship/);
       await expectOutput(['jobs'], 0, /nightly-report/);

@@ -3,7 +3,8 @@ import type { ProcessSnapshot } from '../reports/process-report.js';
 import type { CachedQueue } from './cached-queue.js';
 import { escapeText, formatAsCode, formatCount, formatProcessName, formatReason } from './format.js';
 import type { LockProbe } from './lock-probe.js';
-import { isInSameNamespace, isLive, isLivePeer, isSameProcess, LONG_HOLD_MS } from './report-queries.js';
+import { isInSameNamespace, isLive, isLivePeer, isSameProcess } from './report-queries.js';
+import { LONG_HOLD_MS } from './survey.constants.js';
 import type { Snapshot } from './snapshot.interface.js';
 import type { Finding, Gap } from './survey.interface.js';
 

@@ -14,7 +14,7 @@ import {
   type RunEntry,
   TRAIL_LETTERS,
 } from '../../jobs/records/job-record.js';
-import { LONG_HOLD_MS } from './report-queries.js';
+import { LONG_HOLD_MS } from './survey.constants.js';
 
 /** The status of one run of a job, or of consecutive ticks that did not run, at the time of a scan. */
 export interface RunSnapshot extends Omit<OutcomeEntry, 'outcome' | 'process'> {

@@ -8,8 +8,6 @@ import {
 } from '../reports/process-report.js';
 import type { Snapshot } from './snapshot.interface.js';
 
-/** A hold counts as long after this time. It is a notice if other callers wait or are refused. */
-export const LONG_HOLD_MS = 5_000;
 /** Failed calls are a warning until none has failed for this long. */
 export const FAILED_CALLS_WARNING_MS = 60_000;
 /** A `waiting` list with fewer entries than this cannot have been truncated, because a report has room for more. */

@@ -2,7 +2,8 @@ import type { LockManager } from '../../core/lock-manager.js';
 import { systemClock } from '../../utils/clock.js';
 import { waitWithTimeout } from '../../utils/wait-with-timeout.js';
 import { LockScanner } from './lock-scanner.js';
-import { findReportedHolder, hasReportedAllHolds, isLive, LONG_HOLD_MS } from './report-queries.js';
+import { findReportedHolder, hasReportedAllHolds, isLive } from './report-queries.js';
+import { LONG_HOLD_MS } from './survey.constants.js';
 import type { Snapshot } from './snapshot.interface.js';
 
 const WATCH_INTERVAL_MS = 1_000;

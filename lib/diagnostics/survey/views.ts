@@ -7,14 +7,8 @@ import { compareSeverity } from './diagnosis.js';
 import { formatAsCode, formatCount, formatProcessName } from './format.js';
 import { isOverdue, type JobSnapshot } from './job-runs.js';
 import type { LockScanner } from './lock-scanner.js';
-import {
-  countWaiters,
-  findReportedHolder,
-  isInSameNamespace,
-  isLive,
-  isSilent,
-  LONG_HOLD_MS,
-} from './report-queries.js';
+import { countWaiters, findReportedHolder, isInSameNamespace, isLive, isSilent } from './report-queries.js';
+import { LONG_HOLD_MS } from './survey.constants.js';
 import type {
   CallerView,
   Figure,

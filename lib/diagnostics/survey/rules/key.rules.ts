@@ -8,11 +8,11 @@ import {
   hasOnlyLeaderCandidates,
   hasReportedAllHolds,
   isLivePeer,
-  LONG_HOLD_MS,
   type Refusals,
   type ReportedHolder,
   sumRefusals,
 } from '../report-queries.js';
+import { LONG_HOLD_MS } from '../survey.constants.js';
 import type { QueueSnapshot, Snapshot } from '../snapshot.interface.js';
 import type { Problem } from './rule.interface.js';
 

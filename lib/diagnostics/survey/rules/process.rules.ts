@@ -9,8 +9,8 @@ import {
   isLostByBackend,
   isSameProcess,
   isSilent,
-  LONG_HOLD_MS,
 } from '../report-queries.js';
+import { LONG_HOLD_MS } from '../survey.constants.js';
 import type { Snapshot } from '../snapshot.interface.js';
 import type { Problem } from './rule.interface.js';
 
