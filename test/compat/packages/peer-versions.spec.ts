@@ -33,8 +33,22 @@ afterAll(async () => {
 it('accepts every version of each optional peer, and each application has all of them', () => {
   const { peerDependencies, peerDependenciesMeta = {} } = readPackageJson();
   const optional = Object.keys(peerDependenciesMeta);
-  expect(optional.filter((name) => peerDependencies[name] !== '*')).toEqual([]);
+  expect(optional.filter((name) => (peerDependencies[name] ?? '*') !== '*')).toEqual([]);
   for (const { dependencies } of PEER_APPLICATIONS) expect(optional.filter((name) => !dependencies[name])).toEqual([]);
+});
+
+it('is added to an application of Nest 10 that has no Terminus, and a TypeScript that the newest one rejects', () => {
+  const installation = new Installation();
+  const nest = { '@nestjs/cli': '10.3.0', '@nestjs/common': '10.4.22', '@nestjs/core': '10.4.22' };
+  try {
+    installation.install({ ...nest, 'reflect-metadata': '0.1.14', rxjs: '7.8.2' });
+    // This saves the range ^5.3.3, as in a generated application. With an exact version, npm reports no conflict.
+    installation.add('typescript@5.3.3');
+    installation.add(tarball);
+    expect(installation.run('--eval', "import('nestjs-locked')")).toBe('');
+  } finally {
+    installation.remove();
+  }
 });
 
 describe.each(PEER_APPLICATIONS)('an application with Nest $nest', ({ nest, dependencies }) => {

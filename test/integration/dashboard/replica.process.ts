@@ -33,7 +33,7 @@ export type Command =
   | ({ readonly type: 'work' } & Workload)
   /** Adds a job that ticks every second, and skips its ticks while a run lasts. */
   | { readonly type: 'poll'; readonly runMs: number }
-  /** Asks for the key again and again, and holds it for `holdMs` whenever it gets it. */
+  /** Asks for the key again and again, and holds it for `holdMs` whenever it gets it. A busy key is no failure. */
   | ({ readonly type: 'repeat' } & RepeatedCall)
   | { readonly type: 'lead'; readonly key: string }
   | { readonly type: 'reserve'; readonly key: string }
@@ -175,7 +175,7 @@ async function repeat({ holdMs, key, operation, pauseMs, waitMs }: RepeatedCall)
       await locks.run(key, { operation, waitMs }, () => sleep(holdMs));
       console.log(`${operation} has run`);
     } catch (error) {
-      if (!(error instanceof LockNotAcquiredError)) throw error;
+      if (!(error instanceof LockNotAcquiredError)) console.log('failed');
     }
     await sleep(pauseMs);
   }
