@@ -1,10 +1,11 @@
 import { INTERNAL_KEY_PREFIX } from '../core/api/keys.js';
-import type { ClaimInfo, LockInfo } from '../core/api/lock-info.js';
+import type { LockInfo } from '../core/api/lock-info.js';
 import type { LockManager } from '../core/lock-manager.js';
+import { toCachedQueue } from '../diagnostics/survey/cached-queue.js';
 import type { LockScanner } from '../diagnostics/survey/lock-scanner.js';
 import { surveyOnce, type SurveyOptions } from '../diagnostics/survey/survey-once.js';
 import type { CallerView } from '../diagnostics/survey/survey.interface.js';
-import { buildQueueView } from '../diagnostics/survey/views.js';
+import { buildCallerView } from '../diagnostics/survey/views.js';
 import { LockBackendError } from '../errors/lock-backend.error.js';
 import { LockConfigError } from '../errors/lock-config.error.js';
 import type { CommandContext } from './command.interface.js';
@@ -44,28 +45,8 @@ function redactQuotedErrors(scanner: LockScanner, redact: CommandContext['redact
 
 /** Reads the queue of a key, and describes each of its claims as the dashboard does. */
 export async function readQueue(locks: LockManager, key: string): Promise<{ info: LockInfo; claims: CallerView[] }> {
-  // The key is inspected apart from the survey, which neither throws an error nor shows all claims of a long queue.
+  // The key is inspected apart from the survey, which throws no error, and stops if the reports cannot be read.
   const [info, scanner] = await Promise.all([locks.inspect(key), surveyOnce(locks, { key })]);
-  const views = buildQueueView(scanner, key)?.claims ?? [];
-  const describe = (claim: ClaimInfo, isHolder: boolean): CallerView =>
-    views.find((view) => view.claim === claim.claim && view.isHolder === isHolder) ?? toCallerView(claim, isHolder);
-  const holders = info.holders.map((claim) => describe(claim, true));
-  return { info, claims: [...holders, ...info.waiters.map((claim) => describe(claim, false))] };
-}
-
-/** Describes a claim without the help of the process reports. */
-function toCallerView(info: ClaimInfo, isHolder: boolean): CallerView {
-  const { claim, process: processInfo, since, leaseLeftMs, fencingToken, reservation } = info;
-  return {
-    claim,
-    process: processInfo?.host,
-    operation: processInfo?.operation,
-    durationMs: since && Date.now() - since.getTime(),
-    isHolder,
-    isLeader: false,
-    canRelease: false,
-    leaseLeftMs: leaseLeftMs === Infinity ? null : leaseLeftMs,
-    token: fencingToken,
-    reservation: reservation && { owner: reservation.owner, expiresAt: reservation.expiresAt.getTime() },
-  };
+  const queue = toCachedQueue(info, scanner.queues.get(key), performance.now());
+  return { info, claims: [...info.holders, ...info.waiters].map((claim) => buildCallerView(scanner, queue, claim)) };
 }

@@ -7,7 +7,7 @@ import { sleep } from '../utils/sleep.js';
 import { type OptionRules, validateOptions } from '../utils/validate-options.js';
 import { INTERNALS } from './api/internals.js';
 import type { LeaderOptions, RunOptions } from './api/lock-options.interface.js';
-import type { Lock } from './api/lock.interface.js';
+import type { Body, Lock } from './api/lock.interface.js';
 import { IS_LEADER, RUN_OPTION_RULES } from './api/options.js';
 import type { Runtime } from './runtime/runtime.js';
 
@@ -16,8 +16,6 @@ const LEADER_OPTION_RULES: OptionRules<LeaderOptions> = {
   signal: RUN_OPTION_RULES.signal,
   operation: RUN_OPTION_RULES.operation,
 };
-
-type Body<T> = (lock: Lock) => T | PromiseLike<T>;
 
 /**
  * How one term as the leader ended: the body returned while this process was still the leader (`'completed'`), the body

@@ -1,7 +1,6 @@
 import { compareSeverity } from '../diagnostics/survey/diagnosis.js';
 import { type LockScanner, PAGE_SIZE } from '../diagnostics/survey/lock-scanner.js';
-import type { Snapshot } from '../diagnostics/survey/snapshot.interface.js';
-import type { JobRow, Verdict, ViewModel } from '../diagnostics/survey/survey.interface.js';
+import type { ViewModel } from '../diagnostics/survey/survey.interface.js';
 import {
   buildFigures,
   buildJobRows,
@@ -16,15 +15,6 @@ const MAX_JOB_ROWS = 100;
 /** A longer list of findings would go unread. The headline counts all of them. */
 const MAX_FINDINGS = 50;
 
-/** The part of the view model that is the same for all viewers, and the snapshots from which it was built. */
-interface Overview {
-  readonly snapshots: readonly Snapshot[];
-  readonly shared: Verdict & Pick<ViewModel, 'services' | 'figures' | 'processes'>;
-  readonly jobs: readonly JobRow[];
-}
-
-const overviews = new WeakMap<readonly LockScanner[], Overview>();
-
 /**
  * Builds the data that public/page.js renders.
  *
@@ -38,17 +28,22 @@ export function buildViewModel(
   key: string | undefined,
   service: string,
 ): ViewModel {
-  const { jobs, shared } = getOverview(scanners);
+  const verdict = buildVerdict(scanners);
+  const jobs = scanners.flatMap(buildJobRows).toSorted(compareSeverity);
   const matchingJobs = jobs.filter(({ job }) => job.startsWith(prefix));
   const selectedScanner = scanners.find(({ name }) => name === service);
   const matches = scanners.map((scanner) => buildKeyRows(scanner, prefix, PAGE_SIZE));
   return {
-    ...shared,
+    ...verdict,
+    findings: verdict.findings.slice(0, MAX_FINDINGS),
+    services: scanners.map(({ name }) => name),
+    figures: buildFigures(scanners),
+    processes: scanners.flatMap(buildProcessRows),
     now: Date.now(),
     keys: {
       matching: matches.reduce((sum, { matching }) => sum + matching, 0),
-      total: scanners.reduce((sum, scanner) => sum + scanner.countLockedKeys(), 0),
-      isTruncated: scanners.some(({ keys }) => keys.isTruncated),
+      total: scanners.reduce((sum, scanner) => sum + scanner.findLockedKeys().length, 0),
+      isTruncated: scanners.some(({ keyList }) => keyList.isTruncated),
       rows: matches
         .flatMap(({ rows }) => rows)
         .toSorted(compareKeyRows)
@@ -57,22 +52,4 @@ export function buildViewModel(
     jobs: { total: matchingJobs.length, rows: matchingJobs.slice(0, MAX_JOB_ROWS) },
     queue: key === undefined ? undefined : selectedScanner && buildQueueView(selectedScanner, key),
   };
-}
-
-/** Builds the overview once for each scan, however many viewers ask for it. */
-function getOverview(scanners: readonly LockScanner[]): Overview {
-  const snapshots = scanners.map(({ snapshot }) => snapshot);
-  const cached = overviews.get(scanners);
-  if (cached !== undefined && snapshots.every((snapshot, index) => snapshot === cached.snapshots[index])) return cached;
-  const verdict = buildVerdict(scanners);
-  const shared = {
-    ...verdict,
-    findings: verdict.findings.slice(0, MAX_FINDINGS),
-    services: scanners.map(({ name }) => name),
-    figures: buildFigures(scanners),
-    processes: scanners.flatMap(buildProcessRows),
-  };
-  const overview = { snapshots, shared, jobs: scanners.flatMap(buildJobRows).toSorted(compareSeverity) };
-  overviews.set(scanners, overview);
-  return overview;
 }

@@ -4,7 +4,6 @@ import { getHandlerWrappings, hasGlobalLockInterceptor } from '../interceptors/w
 import type { MethodWrapping } from '../interop/method-wrapping.interface.js';
 import { isMessageHandler } from '../interop/microservices.adapter.js';
 import {
-  checkNestMetadata,
   isRequestScoped,
   isRoute,
   isTransient,
@@ -44,7 +43,6 @@ export class HandlerWrapper implements OnModuleInit {
   private readonly insertedPrototypes = new WeakSet<object>();
 
   constructor(@Inject(ModulesContainer) private readonly modules: ModulesContainer) {
-    checkNestMetadata(modules);
     this.targets = this.findTargets();
     for (const target of this.targets) {
       const { wrapper } = target;

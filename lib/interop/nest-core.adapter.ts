@@ -15,9 +15,20 @@
  * | `getGlobalGuards`, `getGlobalRequestGuards`               | the advice of the dashboard about global guards  |
  * | `self:paramtypes`, `optional:paramtypes`,                 | finding the classes that inject a lock service   |
  * | `self:properties_metadata`                                |                                                  |
+ *
+ * The metadata keys are imported from Nest, so a version without one of them fails to load this file.
  */
 import 'reflect-metadata';
-import { Catch, type ExceptionFilter, Inject, Sse, type Type, UseInterceptors } from '@nestjs/common';
+import type { ExceptionFilter, Type } from '@nestjs/common';
+import {
+  FILTER_CATCH_EXCEPTIONS,
+  INTERCEPTORS_METADATA,
+  OPTIONAL_DEPS_METADATA,
+  PATH_METADATA,
+  PROPERTY_DEPS_METADATA,
+  SELF_DECLARED_DEPS_METADATA,
+  SSE_METADATA,
+} from '@nestjs/common/constants.js';
 import { type ApplicationConfig, ContextIdFactory, type DiscoveryService, type ModulesContainer } from '@nestjs/core';
 import { STATIC_CONTEXT } from '@nestjs/core/injector/constants.js';
 import { warnProtectionOff } from './warn-protection-off.js';
@@ -26,14 +37,6 @@ import { warnProtectionOff } from './warn-protection-off.js';
 export type InstanceWrapper = ReturnType<DiscoveryService['getProviders']>[number];
 /** Nest's record of a module in one application. */
 export type Module = NonNullable<InstanceWrapper['host']>;
-
-const INTERCEPTORS_METADATA = '__interceptors__';
-const SSE_METADATA = '__sse__';
-const CAUGHT_TYPES_METADATA = '__filterCatchExceptions__';
-const PATH_METADATA = 'path';
-const PARAMETER_TOKENS_METADATA = 'self:paramtypes';
-const OPTIONAL_PARAMETERS_METADATA = 'optional:paramtypes';
-const PROPERTY_TOKENS_METADATA = 'self:properties_metadata';
 
 /** The applications whose lifecycle hooks have been ordered. */
 const orderedApplications = new WeakSet<ModulesContainer>();
@@ -113,10 +116,13 @@ export function getNeededTokens(wrapper: InstanceWrapper): unknown[] {
 /** Returns the tokens of all `@Inject` decorators, and the types of the other parameters that are not optional. */
 function getClassTokens(wrapper: InstanceWrapper): unknown[] {
   const parameters = [...getMetadataList(wrapper, 'design:paramtypes')];
-  for (const index of getMetadataList<number>(wrapper, OPTIONAL_PARAMETERS_METADATA)) parameters[index] = undefined;
-  for (const { index, param } of getMetadataList<{ index: number; param: unknown }>(wrapper, PARAMETER_TOKENS_METADATA))
+  for (const index of getMetadataList<number>(wrapper, OPTIONAL_DEPS_METADATA)) parameters[index] = undefined;
+  for (const { index, param } of getMetadataList<{ index: number; param: unknown }>(
+    wrapper,
+    SELF_DECLARED_DEPS_METADATA,
+  ))
     parameters[index] = param;
-  const properties = getMetadataList<{ type: unknown }>(wrapper, PROPERTY_TOKENS_METADATA).map(({ type }) => type);
+  const properties = getMetadataList<{ type: unknown }>(wrapper, PROPERTY_DEPS_METADATA).map(({ type }) => type);
   return [...parameters, ...properties].map(resolveForwardReference);
 }
 
@@ -147,7 +153,7 @@ export function isSseHandler(method: object): boolean {
  * `Symbol.hasInstance`, so it returns false for the filters of every copy of this package.
  */
 export function catchesError(filter: ExceptionFilter, error: Error): boolean {
-  const types = (Reflect.getMetadata(CAUGHT_TYPES_METADATA, filter.constructor) as Type[] | undefined) ?? [];
+  const types = (Reflect.getMetadata(FILTER_CATCH_EXCEPTIONS, filter.constructor) as Type[] | undefined) ?? [];
   return types.length === 0 || types.some((type) => Function.prototype[Symbol.hasInstance].call(type, error));
 }
 
@@ -161,31 +167,6 @@ export function getGlobalFilters(application: ApplicationConfig, request: object
 /** Returns whether the application has a global guard, which may be request-scoped. */
 export function hasGlobalGuard(application: ApplicationConfig): boolean {
   return application.getGlobalGuards().length + application.getGlobalRequestGuards().length > 0;
-}
-
-/** Applies Nest's decorators to a class of its own, and logs a warning for each metadata key that they did not set. */
-export function checkNestMetadata(modules: ModulesContainer): void {
-  class Probe {
-    handle(): void {}
-  }
-  const { prototype } = Probe;
-  const descriptor = { value: prototype.handle };
-  UseInterceptors({ intercept: (_context, next) => next.handle() })(Probe);
-  Sse()(prototype, 'handle', descriptor);
-  Catch()(Probe);
-  Inject(Probe)(Probe, undefined, 0);
-  Inject(Probe)(prototype, 'property');
-  const detectingCopies = 'noticing a second copy of this package';
-  for (const [missingName, target, protection] of [
-    [INTERCEPTORS_METADATA, Probe, 'holding the lock of LockInterceptor until an abandoned handler has finished'],
-    [SSE_METADATA, descriptor.value, 'ending the wait of a locked @Sse method when its client disconnects'],
-    [CAUGHT_TYPES_METADATA, Probe, 'telling catch-all exception filters from other filters'],
-    [PARAMETER_TOKENS_METADATA, Probe, detectingCopies],
-    [PROPERTY_TOKENS_METADATA, Probe, detectingCopies],
-  ] as const) {
-    if (!Reflect.hasMetadata(missingName, target))
-      warnProtectionOff(modules, { packageName: '@nestjs/common', missingName, protection });
-  }
 }
 
 /**

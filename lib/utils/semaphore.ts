@@ -5,13 +5,7 @@ export class Semaphore {
   private readonly waiters = new Map<object, () => void>();
   private isDispatching = false;
 
-  constructor(private permits: number) {}
-
-  /** Changes the number of permits. The permits that are in use stay valid until they are released. */
-  resize(permits: number): void {
-    this.permits = permits;
-    this.dispatch();
-  }
+  constructor(private readonly permits: number) {}
 
   /** Calls `onAcquired` as soon as a permit is free, which may be at once. After that, call `release` exactly once. */
   acquire(waiter: object, onAcquired: () => void): void {

@@ -14,7 +14,6 @@ import {
 import { EtcdAuthToken } from './etcd-auth-token.js';
 import { EtcdResponseError, readResponse } from './etcd-response.js';
 import type { EtcdTls } from './etcd.options.js';
-import { expectsTls } from './expects-tls.js';
 
 /** The validated connection options for an etcd cluster. */
 export interface EtcdSettings {
@@ -110,7 +109,6 @@ export class EtcdGateway {
   /** The index of the cluster member that receives the next request. */
   private memberIndex: number;
   /** Whether any member has sent an HTTP response, which proves that the URLs have the right protocol. */
-  private hasReceivedResponse = false;
   private isClosed = false;
 
   constructor(
@@ -221,15 +219,12 @@ export class EtcdGateway {
 
   private async sendToMember(endpoint: URL, request: GatewayRequest, token: string | undefined): Promise<unknown> {
     try {
-      const response = await this.post(endpoint, request, token);
-      this.hasReceivedResponse = true;
-      return await readResponse(response, request.onMessage, request.redact);
+      return await readResponse(await this.post(endpoint, request, token), request.onMessage, request.redact);
     } catch (error) {
-      const wasReset = !this.isClosed && ['ECONNRESET', 'EPIPE'].includes(getErrorDetails(error).code);
-      const mayNeedTls = wasReset && !this.hasReceivedResponse && endpoint.protocol === 'http:';
-      if (mayNeedTls && (await expectsTls(endpoint, request.signal)))
-        throw new Error('sent an HTTP request to an HTTPS server', { cause: error });
-      throw error;
+      const { code, message } = getErrorDetails(error);
+      if (endpoint.protocol !== 'http:' || !['ECONNRESET', 'EPIPE'].includes(code)) throw error;
+      // etcd closes a plain connection to its TLS port without a response, which looks like a temporary failure.
+      throw Object.assign(new Error(`${message} (if the server expects TLS, use a url with https://)`), { code });
     }
   }
 

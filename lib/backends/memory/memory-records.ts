@@ -5,9 +5,7 @@ import type {
   StoredRecord,
 } from '../../core/contract/record-store.interface.js';
 import type { Clock } from '../../utils/clock.js';
-
-/** How many records each write checks for expiry. A write adds at most one, so expired records cannot pile up. */
-const CHECKS_PER_WRITE = 2;
+import { ExpiringKeys } from './expiring-keys.js';
 
 interface Entry extends RecordContent {
   readonly version: string;
@@ -21,8 +19,7 @@ interface Entry extends RecordContent {
  */
 export class MemoryRecords implements RecordStore {
   private readonly entries = new Map<string, Entry>();
-  /** The names that the cleanup has not checked yet in its current round. */
-  private uncheckedNames = this.entries.keys();
+  private readonly names = new ExpiringKeys((name) => this.prune(name));
   private lastVersion = 0;
 
   constructor(private readonly clock: Clock) {}
@@ -36,15 +33,17 @@ export class MemoryRecords implements RecordStore {
     next: RecordContent | undefined,
     expectedVersion: string | undefined,
   ): Promise<RecordWriteResult> {
-    this.pruneNext();
+    this.names.sweep();
     const current = this.prune(name);
     if (current?.version !== expectedVersion) return { ok: false, current };
     if (next === undefined) {
       this.entries.delete(name);
+      this.names.delete(name);
       return { ok: true, version: undefined };
     }
     const version = String(++this.lastVersion);
     this.entries.set(name, { value: next.value, ttlMs: next.ttlMs, version, writtenAt: this.clock.now() });
+    this.names.add(name);
     return { ok: true, version };
   }
 
@@ -62,15 +61,7 @@ export class MemoryRecords implements RecordStore {
     const ageMs = this.clock.now() - entry.writtenAt;
     if (ageMs < entry.ttlMs) return { name, value: entry.value, version: entry.version, ageMs };
     this.entries.delete(name);
+    this.names.delete(name);
     return undefined;
-  }
-
-  /** Checks the next few records for expiry, because some records are never read again. */
-  private pruneNext(): void {
-    for (let checks = 0; checks < CHECKS_PER_WRITE; checks++) {
-      const { done, value: name } = this.uncheckedNames.next();
-      if (done) this.uncheckedNames = this.entries.keys();
-      else this.prune(name);
-    }
   }
 }

@@ -15,8 +15,8 @@ import { SharingSet } from '../../core/contract/sharing-set.js';
 import { LockLostError } from '../../errors/lock-lost.error.js';
 import { type Clock, systemClock } from '../../utils/clock.js';
 import { BOOLEAN_RULE, CLOCK_RULE, type OptionRules, validateOptions } from '../../utils/validate-options.js';
+import { ExpiringKeys } from './expiring-keys.js';
 import { MemoryRecords } from './memory-records.js';
-import { ReservedKeys } from './reserved-keys.js';
 
 const OPTION_RULES: OptionRules<NonNullable<ConstructorParameters<typeof MemoryBackend>[0]>> = {
   clock: CLOCK_RULE,
@@ -70,7 +70,7 @@ export class MemoryBackend implements LockBackend {
   private readonly shouldExpire: boolean;
   /** The IDs of evicted claims that have not been withdrawn yet. */
   private readonly evictedIds = new Set<string>();
-  private readonly reservedKeys = new ReservedKeys((key) => this.pruneQueue(key));
+  private readonly reservedKeys = new ExpiringKeys((key) => this.pruneQueue(key));
   private lastSequence = 0;
 
   /**

@@ -56,8 +56,6 @@ export function resolvePoolSettings<DriverOptions extends object>(
   const fail = (problem: string): never => {
     throw new LockConfigError(`${backendName}: ${problem}`);
   };
-  if (isObject(backendOptions) && Reflect.get(backendOptions, 'pool') !== undefined)
-    fail("the backend opens its own connections. Replace pool with url, or pass the pool's settings as options");
   validateOptions(backendOptions, rules, backendName);
   const { url, options, maxConnections = 4, commandTimeoutMs = DEFAULT_COMMAND_TIMEOUT_MS } = backendOptions;
   const source = url ?? options;

@@ -67,7 +67,6 @@ export class SqliteFile {
   private readonly statements: ReturnType<typeof prepareStatements>;
   /** The device and inode numbers of the file when it was opened. */
   private readonly fileId: string | undefined;
-  private localWriteCount = 0;
 
   /**
    * Opens the file, and creates it if it does not exist. The directory must exist.
@@ -96,12 +95,6 @@ export class SqliteFile {
    */
   get isReplaced(): boolean {
     return getFileId(this.path) !== this.fileId;
-  }
-
-  /** A number that changes with every write to any key. Reading it takes a few microseconds. */
-  get changeCounter(): number {
-    // `data_version` changes only with the writes of other connections, so add the writes of this connection.
-    return this.statements.dataVersion.get()!.data_version + this.localWriteCount;
   }
 
   read(key: string): VersionedValue | null {
@@ -150,7 +143,6 @@ export class SqliteFile {
     const version = nextVersion.get()?.version ?? this.skipVersions();
     if (next === null) remove.run(Buffer.from(key));
     else put.run(Buffer.from(key), next, version, getUptimeMs());
-    this.localWriteCount += 1;
     return { ok: true, version: BigInt(version) };
   }
 
@@ -235,7 +227,6 @@ function prepareStatements(database: SqliteDatabase) {
     read: prepare<{ version: number; value: Uint8Array; writtenAt: number }>(
       `SELECT version, value, written_at AS writtenAt FROM ${DEFAULT_LOCK_TABLE} WHERE key = ?`,
     ),
-    dataVersion: prepare<{ data_version: number }>('PRAGMA data_version'),
     // The driver may bind an empty buffer as NULL, so `list` and `put` convert it back with `ifnull`.
     list: prepare<{ key: Uint8Array }>(
       `SELECT key FROM ${DEFAULT_LOCK_TABLE} WHERE key >= ifnull(?, x'') AND key < ? ORDER BY key LIMIT ?`,

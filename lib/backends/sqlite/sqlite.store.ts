@@ -13,7 +13,7 @@ import {
   requireOption,
   validateOptions,
 } from '../../utils/validate-options.js';
-import type { CasStore, CasWrite, Version, VersionedValue, WriteResult } from '../cas/cas-store.interface.js';
+import type { CasStore, CasWrite, VersionedValue, WriteResult } from '../cas/cas-store.interface.js';
 import type { ClockDriftOptions } from '../cas/cas.backend.js';
 import { classifyError, getErrorDetails, type NonRetryableErrors } from '../cas/utils/classify-error.js';
 import { DRIFT_RATIO_RULE } from '../cas/utils/option-rules.js';
@@ -48,15 +48,6 @@ const BUSY_TIMEOUT_MS = 1_000;
 const MAX_RETRY_DELAY_MS = 10;
 /** How long consecutive calls may run before the store yields to the event loop. */
 const YIELD_INTERVAL_MS = 5;
-/** How often the store checks for changes while claims are waiting. */
-const POLL_INTERVAL_MS = 5;
-
-/** A subscription to the changes of a key, with the last version of that key that was seen. */
-interface Watcher {
-  readonly key: string;
-  readonly onChange: () => void;
-  version: Version | undefined;
-}
 
 /** The errors that a retry cannot fix. They are matched by SQLite's messages, which are the same with both drivers. */
 const PERMANENT_ERRORS: NonRetryableErrors = {
@@ -93,10 +84,6 @@ export class SqliteStore implements CasStore {
   private file: SqliteFile | undefined;
   private isClosed = false;
   private nextYieldAt = 0;
-  private readonly watchers = new Set<Watcher>();
-  private pollTimer: NodeJS.Timeout | undefined;
-  /** The file's change counter at the last poll. */
-  private lastChangeCounter: number | undefined;
 
   /**
    * Validates the options. The file is opened when the store is first used.
@@ -122,23 +109,6 @@ export class SqliteStore implements CasStore {
     return this.runWithRetry((file) => file.writeBatch(writes), mayYield);
   }
 
-  /**
-   * Watches a key by polling, because SQLite cannot notify other processes. A poll that finds no change takes only a
-   * few microseconds.
-   */
-  watch(key: string, onChange: () => void): () => void {
-    const watcher = { key, onChange, version: this.tryReadVersion(key) };
-    this.watchers.add(watcher);
-    // The timer does not keep the process alive, because the timers of a waiting caller already do that.
-    this.pollTimer ??= setInterval(() => this.poll(), POLL_INTERVAL_MS).unref();
-    return () => {
-      this.watchers.delete(watcher);
-      if (this.watchers.size > 0) return;
-      clearInterval(this.pollTimer);
-      this.pollTimer = undefined;
-    };
-  }
-
   list(prefix: string, after?: string): AsyncIterable<string> {
     return listInPages(prefix, after, (...page) => this.runWithRetry((file) => file.list(...page)));
   }
@@ -147,35 +117,6 @@ export class SqliteStore implements CasStore {
     this.isClosed = true;
     this.file?.close();
     this.file = undefined;
-  }
-
-  /** Notifies the watchers whose keys have changed since the last poll. */
-  private poll(): void {
-    const changeCounter = this.tryRead((file) => file.changeCounter);
-    if (changeCounter === this.lastChangeCounter) return;
-    this.lastChangeCounter = changeCounter;
-    for (const watcher of this.watchers) {
-      const version = this.tryReadVersion(watcher.key);
-      if (version === watcher.version) continue;
-      watcher.version = version;
-      watcher.onChange();
-    }
-  }
-
-  private tryReadVersion(key: string): Version | undefined {
-    return this.tryRead((file) => file.read(key)?.version);
-  }
-
-  /**
-   * Reads from the file, or returns undefined if the file is not open or the read fails. The error can be ignored here,
-   * because the next request of a claim reports it.
-   */
-  private tryRead<T>(read: (file: SqliteFile) => T): T | undefined {
-    try {
-      return this.file && read(this.file);
-    } catch {
-      return undefined;
-    }
   }
 
   /**

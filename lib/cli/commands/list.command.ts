@@ -24,8 +24,8 @@ export const listCommand: Command<ListOutput> = {
     });
     if (error !== undefined) throw error;
     const { rows, matching } = buildKeyRows(scanner, prefix, options.limit);
-    const { isTruncated, size } = scanner.keys;
-    const sentence = `Only ${formatCount(size, 'key')} were listed. Pass the beginning of a key to see the others.`;
+    const { isTruncated, keys } = scanner.keyList;
+    const sentence = `Only ${formatCount(keys.length, 'key')} were listed. Pass the beginning of a key to see the others.`;
     const gaps: readonly Gap[] = isTruncated ? [...scanner.gaps, { kind: 'too-many-keys', sentence }] : scanner.gaps;
     return {
       exitCode: getListingExitCode(gaps),

@@ -222,7 +222,6 @@ export class Lease {
     else if (this.hasExpired) claim.markLost('lease-expired');
     else if (result === 'renewed') {
       this.consecutiveFailures = 0;
-      runtime.recordRenewal();
       // Responses may arrive out of order, so keep the later start of the lease.
       this.restart(sentAt.monotonic >= this.confirmedAt.monotonic ? sentAt : this.confirmedAt);
       if (sentAt.monotonic < this.suspectSince) this.renewNow();

@@ -91,7 +91,6 @@ export class Runtime {
   private currentStage: Stage = 'open';
   private readonly closingController = new AbortController();
   private responses = 0;
-  private lastRenewalTime: number | undefined = undefined;
   private readonly recentLosses: RecordedLoss[] = [];
   private failures: FailedCalls | undefined = undefined;
   private recentLeaderFailures: readonly LeaderFailure[] = [];
@@ -127,11 +126,6 @@ export class Runtime {
     return this.responses;
   }
 
-  /** The monotonic time of the last successful renewal of any lease. */
-  get lastRenewalAt(): number | undefined {
-    return this.lastRenewalTime;
-  }
-
   /** The most recent losses, the oldest first. */
   get losses(): readonly RecordedLoss[] {
     return this.recentLosses;
@@ -157,10 +151,6 @@ export class Runtime {
 
   recordResponse(): void {
     this.responses += 1;
-  }
-
-  recordRenewal(): void {
-    this.lastRenewalTime = this.clock.now();
   }
 
   /** Counts a call that fails because of this error of the backend, and returns the error for the caller. */

@@ -398,8 +398,6 @@ function buildProcessesTable(rows) {
       span('lines', title, span('detail', escapeInvisible(details))),
     );
   };
-  const formatRenewal = ({ ageMs, lastRenewalAgoMs }) =>
-    lastRenewalAgoMs === undefined ? '' : `${formatDuration(lastRenewalAgoMs + ageMs)} ago`;
   const formatEventLoop = ({ pauses, state: processState }) => {
     if (processState !== 'working') return '';
     return pauses.count === 0 ? 'runs' : `stopped for ${formatDuration(pauses.longestMs)}`;
@@ -411,7 +409,6 @@ function buildProcessesTable(rows) {
   return createTable(rows, ({ id }) => id, [
     ['Process', 'plain wide', buildName],
     ['Report', '', ({ ageMs }) => `${formatDuration(ageMs)} ago`],
-    ['Last renewal', '', formatRenewal],
     ['Backend answers in', '', ({ latencyMs }) => formatDuration(latencyMs)],
     ['Event loop', '', formatEventLoop],
     ['Lost locks', 'wide', buildLosses],

@@ -83,8 +83,6 @@ export interface ProcessReport {
    * until two writes in a row have succeeded.
    */
   readonly latencyMs?: number | undefined;
-  /** The time since the last successful renewal of any lock. */
-  readonly lastRenewalAgoMs?: number | undefined;
 }
 
 /** The latest report of one process. */

@@ -38,8 +38,6 @@ const MIN_REPORTED_WAIT_MS = 1_000;
 const MIN_REPORTED_PAUSE_MS = 5_000;
 /** The backend counts as slow if it takes this long to store a report. */
 export const SLOW_BACKEND_MS = 300;
-/** New refusals make a report due at once, but at most once in this time. */
-const EARLY_REPORT_INTERVAL_MS = 2_000;
 /**
  * The maximum length of each list before serialization. A stored report has room for fewer entries than this, so
  * collecting more would be wasted work.
@@ -99,9 +97,6 @@ export class ProcessReporter {
   private latenciesMs: readonly number[] = [];
   private pauses: { readonly endedAt: number; readonly ms: number }[] = [];
   private readonly refusals = new RefusalHistory();
-  /** Whether there are refusals that the other processes should learn of before the next regular report. */
-  private hasUrgentRefusals = false;
-  private lastEarlyReportAt = -Infinity;
   private readonly activity: ActivityHistory;
   private writeInFlight: Promise<void> | undefined = undefined;
 
@@ -164,10 +159,6 @@ export class ProcessReporter {
       this.pauses.push({ endedAt: now, ms: pausedMs });
       this.pollsUntilReport = 0;
     }
-    if (this.hasUrgentRefusals && now - this.lastEarlyReportAt >= EARLY_REPORT_INTERVAL_MS) {
-      this.lastEarlyReportAt = now;
-      this.pollsUntilReport = 0;
-    }
     if (this.pollsUntilReport <= 0 && this.writeInFlight === undefined) this.updateReport();
   }
 
@@ -222,13 +213,12 @@ export class ProcessReporter {
       else this.activity.count('refused', count);
     }
     this.activity.count('refused', batch.overflowCount);
-    if (this.refusals.add(batch, now)) this.hasUrgentRefusals = true;
+    this.refusals.add(batch, now);
   }
 
   private updateReport(): void {
     const { isWorking } = this;
     this.pollsUntilReport = POLLS_PER_REPORT;
-    this.hasUrgentRefusals = false;
     this.hasNewEvents = false;
     this.lastResponseCount = this.source.runtime.responseCount;
     this.refusals.removeExpired(this.lastPollAt);
@@ -277,7 +267,7 @@ export class ProcessReporter {
   }
 
   private createReport(processInfo: ProcessInfo, state: ProcessState): ProcessReport {
-    const { clock, failedCalls, lastRenewalAt, leaderFailures, losses } = this.source.runtime;
+    const { clock, failedCalls, leaderFailures, losses } = this.source.runtime;
     const now = clock.now();
     this.pauses = this.pauses.filter(({ endedAt }) => now - endedAt < HISTORY_WINDOW_MS);
     const recentLosses = losses
@@ -320,7 +310,6 @@ export class ProcessReporter {
           agoMs: Math.round(now - at),
         })),
       latencyMs: this.latencyMs,
-      lastRenewalAgoMs: lastRenewalAt && Math.round(now - lastRenewalAt),
     };
   }
 

@@ -3,8 +3,6 @@ import { HISTORY_WINDOW_MS, type ReportedRefusal } from './process-report.js';
 
 /** A streak ends when its key has not been refused for this long. */
 const STREAK_TIMEOUT_MS = 60_000;
-/** A refusal needs an early report if its key has not been refused for this long. */
-const EARLY_REPORT_AFTER_QUIET_MS = 2_000;
 
 /** Keeps the latest streak of refusals of each key for five minutes, for at most `MAX_REFUSED_KEYS` keys. */
 export class RefusalHistory {
@@ -21,20 +19,17 @@ export class RefusalHistory {
     return this.streaks.has(key);
   }
 
-  /** Adds the refusals to the streaks of their keys. Returns whether one of them needs an early report. */
-  add({ byKey, overflowCount }: RefusalBatch, now: number): boolean {
-    let needsEarlyReport = false;
+  /** Adds the refusals to the streaks of their keys. */
+  add({ byKey, overflowCount }: RefusalBatch, now: number): void {
     for (const [key, refusals] of byKey) {
       const streak = this.streaks.get(key);
-      const quietMs = refusals.firstAt - (streak?.lastAt ?? -Infinity);
-      needsEarlyReport ||= quietMs >= EARLY_REPORT_AFTER_QUIET_MS;
-      if (streak === undefined || quietMs >= STREAK_TIMEOUT_MS) this.streaks.set(key, refusals);
+      if (streak === undefined || refusals.firstAt - streak.lastAt >= STREAK_TIMEOUT_MS)
+        this.streaks.set(key, refusals);
       else this.streaks.set(key, extendStreak(streak, refusals));
     }
     const excess = Math.max(0, this.streaks.size - MAX_REFUSED_KEYS);
     if (excess > 0) this.streaks = new Map(this.rank(now).slice(0, MAX_REFUSED_KEYS));
     if (excess + overflowCount > 0) this.drops.push({ at: now, count: excess + overflowCount });
-    return needsEarlyReport;
   }
 
   removeExpired(now: number): void {

@@ -9,7 +9,7 @@ import { type CachedQueue, toCachedQueue, toQueueSnapshot } from './cached-queue
 import { diagnose } from './diagnosis.js';
 import { findGaps, findUnconfirmedProcesses, findUnreportedHolds, isNamespaceInDoubt } from './gaps.js';
 import { type JobsSnapshot, readJobRuns } from './job-runs.js';
-import { KeyList } from './key-list.js';
+import { type KeyList, readKeyList } from './key-list.js';
 import { LockProbe } from './lock-probe.js';
 import { PeriodicRead } from './periodic-read.js';
 import { isInSameNamespace, isLivePeer, isSilent, type Refusals, sumRefusals } from './report-queries.js';
@@ -80,7 +80,7 @@ export class LockScanner {
   refusalsByKey: ReadonlyMap<string, Refusals> = new Map();
   /** Called after each scan, when `findings` has been updated. */
   onScanCompleted = (): void => undefined;
-  keys = KeyList.EMPTY;
+  keyList: KeyList = { keys: [], isTruncated: false };
   /** The cached queues, by key. */
   readonly queues = new Map<string, CachedQueue>();
   /** The most recent snapshots, oldest first. */
@@ -115,16 +115,12 @@ export class LockScanner {
     return this.history.at(-1) ?? this.createSnapshot(false);
   }
 
-  /** Returns whether a key was free when its queue was last read. The list of keys may be older than that. */
-  isKnownToBeFree(key: string): boolean {
-    const queue = this.queues.get(key);
-    return queue !== undefined && queue.holders.length + queue.waiters.length === 0;
-  }
-
-  /** Counts the listed keys with this prefix that are not known to be free. */
-  countLockedKeys(prefix = ''): number {
-    const isStale = (key: string): boolean => key.startsWith(prefix) && this.isKnownToBeFree(key) && this.keys.has(key);
-    return this.keys.find(prefix, 0).count - [...this.queues.keys()].filter(isStale).length;
+  /** Returns the listed keys with this prefix, except those that were free when their queue was last read. */
+  findLockedKeys(prefix = ''): readonly string[] {
+    return this.findListedKeys(prefix).filter((key) => {
+      const queue = this.queues.get(key);
+      return queue === undefined || queue.holders.length + queue.waiters.length > 0;
+    });
   }
 
   /** Forces the next `refresh` to start a scan, so that a viewer sees a change that was just made. */
@@ -185,7 +181,7 @@ export class LockScanner {
       const lists = page === undefined ? [] : [this.listing.runIfDue(), this.jobListing.runIfDue()];
       await waitWithTimeout(systemClock, waitMs, Promise.all(lists));
       this.suspectKeys = this.findSuspectKeys();
-      const pageKeys = page?.prefixes.flatMap((prefix) => this.keys.find(prefix, page.size).keys) ?? [];
+      const pageKeys = page?.prefixes.flatMap((prefix) => this.findListedKeys(prefix).slice(0, page.size)) ?? [];
       // With many viewers, the pages take turns, so that the cost of a scan does not grow with their number.
       const dueKeys = this.sortByReadTime(pageKeys).slice(0, page?.size);
       await this.readQueues([...keys, ...this.suspectKeys, ...dueKeys], deadline);
@@ -199,7 +195,7 @@ export class LockScanner {
   }
 
   private diagnose(needsVerdict: boolean): void {
-    const { jobListing, keys, listing, queues, unreadableReportCount } = this;
+    const { jobListing, keyList, listing, queues, unreadableReportCount } = this;
     const previous = this.snapshot;
     for (const { key, readAt } of queues.values())
       if (performance.now() - readAt > BREAK_MS && !this.suspectKeys.has(key)) queues.delete(key);
@@ -222,7 +218,7 @@ export class LockScanner {
       jobListing,
       probe: needsVerdict ? this.probe : undefined,
       unconfirmedProcesses: needsVerdict ? findUnconfirmedProcesses(snapshot, recent) : [],
-      keyCount: keys.size,
+      keyCount: keyList.keys.length,
       unreadKeyCount: [...this.suspectKeys].filter(isUnread).length,
       unreadableReportCount,
       unreportedKeys: findUnreportedHolds(queues.values(), snapshot.processes),
@@ -278,8 +274,12 @@ export class LockScanner {
   }
 
   private async listKeys(): Promise<void> {
-    this.keys = await KeyList.read(this.locks.list({ prefix: this.options.prefix ?? '' }));
+    this.keyList = await readKeyList(this.locks.list({ prefix: this.options.prefix ?? '' }));
     this.lastResponseAt = performance.now();
+  }
+
+  private findListedKeys(prefix: string): readonly string[] {
+    return this.keyList.keys.filter((key) => key.startsWith(prefix));
   }
 
   /** Returns the keys that callers wait for or were refused, that make a job skip, or that a silent process held. */

@@ -123,10 +123,7 @@ export interface JobRow {
 }
 
 /** A process that has written a report. */
-export interface ProcessRow extends Pick<
-  ProcessReport,
-  'version' | 'lastRenewalAgoMs' | 'latencyMs' | 'pauses' | 'lossCount' | 'losses'
-> {
+export interface ProcessRow extends Pick<ProcessReport, 'version' | 'latencyMs' | 'pauses' | 'lossCount' | 'losses'> {
   /** The ID of the report. A restarted process may have the name of its predecessor. */
   readonly id: string;
   readonly service: string;

@@ -54,8 +54,8 @@ export function buildVerdict(scanners: readonly LockScanner[]): Verdict {
     const headline = 'Nothing is stored here. The application is idle, or it uses another prefix or table.';
     return { state: 'ok', headline, findings, gaps };
   }
-  const keyCount = scanners.reduce((sum, scanner) => sum + scanner.countLockedKeys(), 0);
-  const prefix = scanners.some(({ keys }) => keys.isTruncated) ? 'More than ' : '';
+  const keyCount = scanners.reduce((sum, scanner) => sum + scanner.findLockedKeys().length, 0);
+  const prefix = scanners.some(({ keyList }) => keyList.isTruncated) ? 'More than ' : '';
   return {
     state: 'ok',
     headline: `Nothing is wrong. ${prefix}${formatCount(keyCount, 'key')} locked.`,
@@ -94,7 +94,7 @@ function buildFigure(peers: readonly ProcessSnapshot[], name: FigureName): Figur
 
 export function buildProcessRows({ name: service, snapshot: { processes } }: LockScanner): ProcessRow[] {
   return processes.map((report) => {
-    const { ageMs, latencyMs, lossCount, process: processInfo, pauses, namespace, lastRenewalAgoMs, version } = report;
+    const { ageMs, latencyMs, lossCount, process: processInfo, pauses, namespace, version } = report;
     return {
       id: report.id,
       service,
@@ -104,7 +104,6 @@ export function buildProcessRows({ name: service, snapshot: { processes } }: Loc
       namespace,
       ageMs,
       state: isSilent(report) ? 'silent' : report.state,
-      lastRenewalAgoMs,
       latencyMs,
       pauses,
       lossCount,
@@ -162,7 +161,7 @@ export function buildKeyRows(
   prefix: string,
   limit: number,
 ): { rows: KeyRow[]; matching: number } {
-  const { findingsByKey, keys, refusalsByKey, snapshot } = scanner;
+  const { findingsByKey, refusalsByKey, snapshot } = scanner;
   const watchedKeys = snapshot.queues
     .filter(({ claim, key, waiters }) => key.startsWith(prefix) && (claim !== undefined || waiters > 0))
     .map(({ key, waiters }) => ({
@@ -173,12 +172,10 @@ export function buildKeyRows(
     }))
     .toSorted(compareKeyRows)
     .map(({ key }) => key);
-  const listedKeys = keys.find(prefix, limit).keys.filter((key) => !scanner.isKnownToBeFree(key));
-  const shownKeys = [...new Set([...watchedKeys, ...listedKeys])].slice(0, limit);
-  // Also count the watched keys that are missing from `keys`. That list may be a few seconds older than the queues.
-  const unlistedKeys = watchedKeys.filter((key) => !keys.has(key));
-  const rows = shownKeys.map((key) => buildKeyRow(scanner, key)).toSorted(compareKeyRows);
-  return { rows, matching: scanner.countLockedKeys(prefix) + unlistedKeys.length };
+  // The list of keys may lack a watched key, because it may be a few seconds older than the queues.
+  const keys = [...new Set([...watchedKeys, ...scanner.findLockedKeys(prefix)])];
+  const rows = keys.slice(0, limit).map((key) => buildKeyRow(scanner, key));
+  return { rows: rows.toSorted(compareKeyRows), matching: keys.length };
 }
 
 type KeyRank = Pick<KeyRow, 'key' | 'severity' | 'waiters' | 'refused'>;
@@ -210,7 +207,8 @@ export function buildQueueView(scanner: LockScanner, key: string): QueueView | u
   return { ...buildKeyRow(scanner, key), claims: claims.map((claim) => buildCallerView(scanner, queue, claim)) };
 }
 
-function buildCallerView(scanner: LockScanner, queue: CachedQueue, claim: ClaimInfo): CallerView {
+/** Describes a claim of the queue, with the help of the process reports. */
+export function buildCallerView(scanner: LockScanner, queue: CachedQueue, claim: ClaimInfo): CallerView {
   const { processes } = scanner.snapshot;
   const { heldSince, holders, key } = queue;
   const { leaseLeftMs, process: processInfo, reservation, since } = claim;

@@ -1,10 +1,10 @@
 import { INTERNALS } from '../../core/api/internals.js';
-import { parseProcessInfo, type ProcessInfo } from '../../core/api/process-info.js';
+import { parseProcessInfo } from '../../core/api/process-info.js';
 import type { QueueEntry } from '../../core/contract/lock-backend.interface.js';
 import type { LockManager } from '../../core/lock-manager.js';
 import { formatDuration } from '../../errors/messages.js';
 import { BLOCKING_WARNING_MS } from '../records/job-record.js';
-import { HANGING_RUN_REMEDY, SHARED_NAME_REMEDY } from '../records/job.messages.js';
+import { HANGING_RUN_REMEDY } from '../records/job.messages.js';
 
 /** A tick that only this replica has skipped. */
 interface SkippedTick {
@@ -29,7 +29,6 @@ export type BlockingRun = Pick<QueueEntry, 'id' | 'since' | 'process'>;
 export class SkipMonitor {
   /** The last run that caused a skip in this process, and its count. */
   private lastSkips: { readonly blockingRunId: string; readonly count: number } | undefined;
-  private hasWarnedOfOtherApplication = false;
 
   constructor(
     private readonly locks: LockManager,
@@ -74,7 +73,6 @@ export class SkipMonitor {
     const countText = `That run has caused ${count} ${count === 1 ? 'skip' : 'skips'}.`;
     if (isRepeatedSkip && isWarningDue(count)) this.logger.warn(`${message} ${countText} ${HANGING_RUN_REMEDY}`);
     else this.logger.log(message);
-    this.warnIfOtherApplication(processInfo);
   }
 
   /** Returns how many skips the run has caused, including this one. */
@@ -83,17 +81,6 @@ export class SkipMonitor {
     this.lastSkips = { blockingRunId: id, count };
     // Other replicas may have skipped the earlier ticks. A job without `@OnOneInstance` gets each tick on each replica.
     return Math.max(count, (since === undefined ? undefined : tick?.countTicksSince(since)) ?? 0);
-  }
-
-  private warnIfOtherApplication(processInfo: ProcessInfo | undefined): void {
-    const own = this.locks[INTERNALS].process?.application;
-    const other = processInfo?.application;
-    if (this.hasWarnedOfOtherApplication || own === undefined || other === undefined || own === other) return;
-    this.hasWarnedOfOtherApplication = true;
-    this.logger.warn(
-      `\`${this.job.name}\` of ${own} was skipped for a run of ${other}, which uses the same key. ` +
-        SHARED_NAME_REMEDY,
-    );
   }
 }
 

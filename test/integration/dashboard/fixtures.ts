@@ -76,7 +76,6 @@ function createProcess(name: string, ageMs: number, latencyMs: number): ProcessR
     version: '1.0.0',
     namespace: undefined,
     ageMs,
-    lastRenewalAgoMs: 900,
     latencyMs,
     pauses,
     lossCount: 0,

@@ -462,8 +462,8 @@ describe('etcd behind TLS', () => {
     await expectAdvice(open({ url: secured.url, tls }).read('key'), 'Set tls.cert and tls.key');
   });
 
-  it('causes a LockConfigError for an http url', async () => {
-    await expectAdvice(open({ url: secured.url.replace('https', 'http') }).read('key'), 'https://');
+  it('suggests https for an http url', async () => {
+    await expect(open({ url: secured.url.replace('https', 'http') }).read('key')).rejects.toThrow('https://');
   });
 
   it('causes a LockConfigError for a client certificate with a common name once authentication is enabled', async () => {

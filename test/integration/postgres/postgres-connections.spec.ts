@@ -107,7 +107,7 @@ describe('the options of PostgreSQL', () => {
     [{ url, options: {} }, 'exactly one of url and options'],
     [{ url: 'user:swordfish@host' }, 'url must be a URL that begins with'],
     [{ url, commandTimeoutMs: 0 }, 'commandTimeoutMs must be'],
-    [{ pool: {} }, 'Replace pool with url'],
+    [{ pool: {} }, 'unknown option "pool"'],
     [{ options: { query: 'of a pool' } }, 'not a client or a pool'],
     [{ options: { max: 10 } }, 'Remove it, and set maxConnections'],
     [{ options: { stream: {} } }, 'options.stream must be a function'],

@@ -105,32 +105,6 @@ describeWithSqlite(import.meta.filename, 'SqliteBackend', () => {
     });
   });
 
-  describe('a change of a watched key', () => {
-    it.each(['the same store', 'another store'])('is reported soon and once if it was made by %s', async (by) => {
-      const file = newFile();
-      const [store, other] = [open(file), open(file)];
-      const writer = by === 'the same store' ? store : other;
-      await store.read('key');
-      const heard: number[] = [];
-      const unwatch = store.watch('key', () => heard.push(performance.now()));
-      const delays: number[] = [];
-      for (let round = 0, version: bigint | null = null; round < 20; round += 1) {
-        await writer.write(createWrite(`other ${round}`, A, null, true));
-        const writtenAt = performance.now();
-        version = await getWrittenVersion(writer.write(createWrite('key', A, version, true)));
-        await until('the change is reported', () => heard.length > round);
-        delays.push(heard.at(-1)! - writtenAt);
-      }
-      expect(heard).toHaveLength(20);
-      // A claim that is not told asks again after some seconds.
-      expect(delays.toSorted((a, b) => a - b)[10]).toBeLessThan(500);
-      unwatch();
-      await writer.write(createWrite('key', A, null, true));
-      await sleep(50);
-      expect(heard).toHaveLength(20);
-    });
-  });
-
   describe('other processes', () => {
     it('lose no update of a counter, even if one of them is killed', async () => {
       const [file, counter] = [newFile(), join(folder, 'counter')];

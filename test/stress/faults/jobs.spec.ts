@@ -122,7 +122,10 @@ it.concurrent.each(['redis', 'postgres', 'zookeeper'] as const)(
         await until('ticks run again', () =>
           [0, 1, 2].some((n) => replicas.told.has(keyOf(0, back - (back % SECOND) + n * SECOND))),
         );
-        gaps.push({ from, until: Date.now() });
+        // Only one job is known to have run since the previous gap, so a gap that follows at once continues it.
+        const previous = gaps.at(-1);
+        const isContinued = previous !== undefined && from - previous.until < 3 * SECOND;
+        gaps.push({ from: isContinued ? previous.from : from, until: Date.now() });
       }
     };
     try {

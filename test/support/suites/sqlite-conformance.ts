@@ -28,6 +28,7 @@ export function describeSqliteConformance(specFile: string, selection: FullSelec
         getChildProcessArgs: () => getConformanceProcessArgs({ kind: 'sqlite', file }),
         countLeftovers: () => countKeys({ list: () => observer.list('') }),
         leaseMs: 800,
+        skip: [{ test: 'notifications', reason: 'SQLite cannot notify other processes' }],
       },
       { it: it.concurrent, ...selection },
     );

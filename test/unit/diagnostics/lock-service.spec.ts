@@ -57,7 +57,7 @@ describe('a lock service', () => {
     jobOperations.add('Reports.send');
     await locks.acquire(['order', 'report']);
     await Promise.all([locks.tryAcquire('order'), locks.tryAcquire('report', { operation: 'Reports.send' })]);
-    triggerReporter(locks);
+    triggerReporter(locks, 6);
     expect(await readReports(backend.records)).toMatchObject([{ refusals: [{ key: 'order', count: 1 }] }]);
     await app.close();
   });

@@ -242,9 +242,9 @@ describe('the refusals in a report', () => {
     void locks.acquire('a', { signal: controller.signal, operation: 'A.a' }).catch(() => undefined);
     await clock.advance(800);
     controller.abort();
-    await clock.advance(2_700);
+    await clock.advance(2_200);
     expect(await reports()).toMatchObject([
-      { refusals: [{ key: 'a', operation: 'A.a', count: 3, firstAgoMs: 3_500, lastAgoMs: 2_700 }] },
+      { refusals: [{ key: 'a', operation: 'A.a', count: 3, firstAgoMs: 3_000, lastAgoMs: 2_200 }] },
     ]);
     await close(locks, holder);
   });
@@ -271,21 +271,7 @@ describe('the refusals in a report', () => {
     await close(locks, holder);
   });
 
-  it('are reported at the next poll, but at most every two seconds', async () => {
-    const [locks, holder] = await openBehindHolder();
-    const write = jest.spyOn(memory.records, 'write');
-    const writeCounts: number[] = [];
-    for (let index = 0; index < 9; index += 1) {
-      await holder.acquire(`key:${index}`);
-      await locks.tryAcquire(`key:${index}`);
-      await clock.advance(POLL_INTERVAL_MS);
-      writeCounts.push(write.mock.calls.length);
-    }
-    expect(writeCounts).toEqual([1, 1, 1, 1, 2, 2, 2, 2, 3]);
-    await close(locks, holder);
-  });
-
-  it('cause only one early report while a key is refused all the time, and none at the shutdown', async () => {
+  it('cause a report every three seconds while a key is refused all the time', async () => {
     const [locks, holder] = await openBehindHolder();
     const write = jest.spyOn(memory.records, 'write');
     for (let index = 0; index < 24; index += 1) {
@@ -308,7 +294,7 @@ describe('the refusals in a report', () => {
       counts.push((await reports())[0]!.refusals[0]!.count);
     }
     expect(counts).toEqual([1, 2, 1]);
-    await clock.advance(10_000);
+    await clock.advance(15_000);
     expect(await reports()).toEqual([]);
     const write = jest.spyOn(memory.records, 'write');
     await clock.advance(60_000);
@@ -337,7 +323,7 @@ describe('the refusals in a report', () => {
     expect(report!.activity.refused).toEqual([100_002]);
     await clock.advance(300_000);
     await locks.tryAcquire('a');
-    await clock.advance(POLL_INTERVAL_MS);
+    await clock.advance(3_000);
     expect(await reports()).toMatchObject([{ refusals: [{ key: 'a' }], omitted: { refusals: 0 } }]);
     await close(locks, holder);
   });

@@ -67,10 +67,4 @@ describe('SkipMonitor', () => {
     for (let skips = 0; skips < 3; skips += 1) monitor.reportSkip(TICK, undefined);
     expect(await getRepeated()).toEqual([false, false, false]);
   });
-
-  it('warns once if the run belongs to another application', () => {
-    const monitor = createMonitor();
-    for (const id of 'ab') monitor.reportSkip(TICK, createRun(id, 'blog'));
-    expect(warnings).toEqual([expect.stringContaining('`import` of shop was skipped for a run of blog')]);
-  });
 });

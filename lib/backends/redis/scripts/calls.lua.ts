@@ -323,28 +323,12 @@ local function tryThinFastPath(queue, verb, payload)
   return nil, thinLock
 end
 
--- The fast path for a Cluster. A Cluster has no thin locks: Redis creates no keys while a hash slot migrates, so a
--- string could not be converted into a sorted set. Even a single claim is therefore stored in a sorted set.
-local function tryClusterFastPath(queue, verb, payload)
-  if verb == 'w' then
-    local members = redis.call('ZRANGE', queue, 0, 2)
-    local isAlone = #members == 2 and string.find(members[2], string.match(payload, ' (.*)$'), 1, true) == 1
-    if isAlone then return redis.call('DEL', queue) end
-  elseif (verb == 'j' or verb == 't') and redis.call('ZCARD', queue) == 0 then
-    readClock()
-    if notAfter == 0 or nowMicros <= notAfter then
-      local newSequence, leaseMs = nextSequence(), string.match(payload, '^%d+:(%d+)')
-      redis.call('ZADD', queue, newSequence, payload, -(nowMs + leaseMs), '~' .. payload)
-      redis.call('PEXPIRE', queue, leaseMs)
-      return newSequence
-    end
-  end
-  return nil, false
-end
-
-local tryFastPath, runSlowPath = CLUSTER and tryClusterFastPath or tryThinFastPath, nil
+-- A Cluster has no thin locks: Redis creates no keys while a hash slot migrates, so a string could not be converted
+-- into a sorted set. Even a single claim is therefore stored in a sorted set.
+local runSlowPath
 local function runCall(queue, verb, payload)
-  local result, thinLock = tryFastPath(queue, verb, payload)
+  local result, thinLock = nil, false
+  if not CLUSTER then result, thinLock = tryThinFastPath(queue, verb, payload) end
   if result then return result end
   runSlowPath = runSlowPath or createSlowPath()
   return runSlowPath(queue, verb, payload, thinLock)

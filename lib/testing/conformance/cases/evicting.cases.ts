@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import type { ClaimStatus } from '../../../core/contract/lock-backend.interface.js';
-import { addTag, defineMutexCase, defineSingleCase } from '../conformance-case.js';
+import { addTag, defineMutexCase } from '../conformance-case.js';
 
 /** Tests `evict`, with which one client removes the claim of another client from the queue. */
 export const evictingCases = [
@@ -93,18 +93,6 @@ export const evictingCases = [
     await holder!.evictAndExpectAbsent(clientB);
     await context.waitForQueue(key, waiter!);
     await waiter!.attemptUntilHeld();
-  }),
-
-  defineSingleCase('the eviction of one holder of a shared key does not affect the other holders', async (context) => {
-    const key = context.createKey();
-    const clients = await context.connectTwo();
-    const queue = Array.from({ length: 4 }, (_, n) => context.createClaim(clients[n % 2]!, key, { maxHolders: 2 }));
-    for (const claim of queue) await claim.attempt();
-    await queue[0]!.evictAndExpectRemoved(clients[1]);
-    await context.waitForQueue(key, queue[1]!, queue[2]!, queue[3]!);
-    await queue[1]!.renewAndExpectHeld();
-    await queue[2]!.attemptUntilHeld();
-    await queue[3]!.attemptAndExpectWaiting(2);
   }),
 
   defineMutexCase('sequences rise over evictions that empty the queue', async (context) => {

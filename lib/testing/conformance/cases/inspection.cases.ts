@@ -22,18 +22,21 @@ const edgeCaseDescriptions = [
 
 /** Tests `inspect` and `list`, which return queues and keys. */
 export const inspectionCases = [
-  defineMutexCase('inspect returns holders and waiters in order, with the maxHolders of each', async (context) => {
+  defineMutexCase('inspect returns holders and waiters in order, with the lease that is left', async (context) => {
     const key = await context.createMutexKey();
     const clients = await context.connectTwo();
     const queue = Array.from({ length: 3 }, (_, n) => context.createClaim(clients[n % 2]!, key));
+    await context.waitForQueue(key);
     for (const claim of queue) await claim.attempt();
-    const { sequence } = await queue[0]!.attemptAndExpectHeld();
+    const { leaseMs, sequence } = await queue[0]!.attemptAndExpectHeld();
     const expected = queue.map(({ id, maxHolders }, position) => ({ id, maxHolders, held: position === 0 }));
     const read = async (): Promise<typeof expected> =>
       (await context.readQueue(key)).map(({ id, maxHolders, held }) => ({ id, maxHolders, held }));
     await context.waitForValue(expected, read, 'the queue');
     const [holder] = await context.readQueue(key);
     assert.equal(holder!.sequence, sequence, 'sequence of the holder');
+    // Some stores read a coarse clock, and may return a little more than the lease.
+    assert.ok(holder!.leaseLeftMs <= leaseMs * 1.1, `${holder!.leaseLeftMs} of ${leaseMs} ms are left`);
     for (const { leaseLeftMs } of await context.readQueue(key))
       assert.ok(leaseLeftMs > 0, `${leaseLeftMs} ms of the lease are left`);
   }),
@@ -82,17 +85,6 @@ export const inspectionCases = [
     const read = async (): Promise<unknown> =>
       (await context.readQueue(key)).map(({ id, held, process: description }) => ({ id, held, process: description }));
     await context.waitForValue<unknown>(expected, read, 'the queue');
-  }),
-
-  defineSingleCase('inspect returns an empty queue for a free key, and changes nothing', async (context) => {
-    const key = context.createKey();
-    const client = await context.connect();
-    assert.deepEqual(await context.readQueue(key), []);
-    const claim = context.createClaim(client, key);
-    await claim.attemptAndExpectHeld();
-    await context.waitForQueue(key, claim);
-    await claim.withdrawAndExpectRemoved();
-    await context.waitForQueue(key);
   }),
 
   ...addTag(

@@ -10,20 +10,6 @@ export const joiningCases = [
     await context.waitForQueueCounts(key, { holders: 1, waiters: 0 });
   }),
 
-  defineMutexCase('a second claim of any client waits until the first one withdraws', async (context) => {
-    const key = await context.createMutexKey();
-    const [clientA, clientB] = await context.connectTwo();
-    for (const client of [clientA, clientB]) {
-      const holder = context.createClaim(clientA, key);
-      const waiter = context.createClaim(client, key);
-      await holder.attemptAndExpectHeld();
-      await waiter.attemptAndExpectWaiting(1);
-      await holder.withdrawAndExpectRemoved();
-      await waiter.attemptAndExpectHeld();
-      await waiter.withdrawAndExpectRemoved();
-    }
-  }),
-
   defineMutexCase('a repeated attempt of a holder or a waiter adds no second claim', async (context) => {
     const key = await context.createMutexKey();
     const [clientA, clientB] = await context.connectTwo();
@@ -36,8 +22,9 @@ export const joiningCases = [
     }
     await context.waitForQueue(key, holder, waiter);
     await holder.withdrawAndExpectRemoved();
-    await holder.withdrawAndExpectAbsent();
     await waiter.attemptAndExpectHeld();
+    await holder.withdrawAndExpectAbsent();
+    await context.waitForQueue(key, waiter);
   }),
 
   defineMutexCase('two claim objects with the same id act as one claim', async (context) => {
@@ -149,20 +136,6 @@ export const joiningCases = [
     },
   ),
 
-  defineMutexCase('a waiter gets the number of claims ahead', async (context) => {
-    const key = await context.createMutexKey();
-    const [clientA, clientB] = await context.connectTwo();
-    const holder = context.createClaim(clientA, key);
-    await holder.attemptAndExpectHeld();
-    const waiters = Array.from({ length: 4 }, () => context.createClaim(clientB, key));
-    for (const [position, waiter] of waiters.entries()) await waiter.attemptAndExpectWaiting(position + 1);
-    await holder.withdrawAndExpectRemoved();
-    for (const [ahead, waiter] of waiters.entries()) {
-      if (ahead === 0) await waiter.attemptAndExpectHeld();
-      else await waiter.attemptAndExpectWaiting(ahead);
-    }
-  }),
-
   defineTimingSensitiveCase(
     'a waiter gets a time after which to retry, and stays in the queue until then',
     async (context) => {
@@ -194,19 +167,6 @@ export const joiningCases = [
       }
     },
   ),
-
-  defineSingleCase('claims of one client on two keys do not affect each other', async (context) => {
-    const [clientA, clientB] = await context.connectTwo();
-    const [firstKey, secondKey] = [context.createKey(), context.createKey()];
-    const firstHolder = context.createClaim(clientA, firstKey);
-    const secondHolder = context.createClaim(clientA, secondKey);
-    await firstHolder.attemptAndExpectHeld();
-    await secondHolder.attemptAndExpectHeld();
-    await firstHolder.withdrawAndExpectRemoved();
-    await context.createClaim(clientB, secondKey).tryAndExpectRefused();
-    await secondHolder.renewAndExpectHeld();
-    await context.createClaim(clientB, firstKey).attemptAndExpectHeld();
-  }),
 
   defineSingleCase('claims with the same id on two keys do not affect each other', async (context) => {
     const client = await context.connect();

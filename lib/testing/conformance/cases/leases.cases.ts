@@ -22,18 +22,6 @@ export const leasesCases = [
     await holder.renewAndExpectHeld();
   }),
 
-  defineMutexCase('the claim of a silent holder expires when its lease has ended, and not before', async (context) => {
-    const key = await context.createMutexKey();
-    const [client, other] = [await context.connect(context.shortLeaseMs), await context.connect()];
-    const expiringClaim = context.createClaim(client, key, { leaseMs: context.shortLeaseMs });
-    const waiter = context.createClaim(other, key);
-    const { leaseMs } = await expiringClaim.attemptUntilHeld();
-    await context.disconnect(client);
-    await waiter.attemptUntilHeld();
-    expiringClaim.assertLeaseExpired(leaseMs);
-    await context.waitForQueue(key, waiter);
-  }),
-
   defineMutexCase(
     'a silent waiter blocks the claims behind it until its lease has ended, and not longer',
     async (context) => {
@@ -172,15 +160,17 @@ export const leasesCases = [
   ),
 
   defineMutexCase(
-    'an expired claim cannot be renewed or withdrawn, and does not affect the next holder',
+    'the claim of a silent holder expires when its lease has ended, and cannot affect the next holder',
     async (context) => {
       const key = await context.createMutexKey();
       const [client, other] = [await context.connect(context.shortLeaseMs), await context.connect()];
       const expiredClaim = context.createClaim(client, key, { leaseMs: context.shortLeaseMs });
       const nextHolder = context.createClaim(other, key);
-      await expiredClaim.attemptUntilHeld();
+      const expiredGrant = await expiredClaim.attemptUntilHeld();
       const reconnect = await context.disconnect(client);
       const { sequence } = await nextHolder.attemptUntilHeld();
+      expiredClaim.assertLeaseExpired(expiredGrant.leaseMs);
+      assert.ok(sequence > expiredGrant.sequence, `sequence ${sequence} after ${expiredGrant.sequence}`);
       await reconnect();
       await expiredClaim.renewAndExpectLost();
       await expiredClaim.withdrawAndExpectAbsent();
@@ -231,26 +221,6 @@ export const leasesCases = [
         sequence > firstGrant.sequence && secondGrant.sequence > sequence,
         `sequences ${firstGrant.sequence}, ${sequence} and ${secondGrant.sequence} should rise`,
       );
-    },
-  ),
-
-  defineSingleCase(
-    'a holder gets the duration of its lease, and inspect returns how much of it is left',
-    async (context) => {
-      const key = context.createKey();
-      const client = await context.connect();
-      const holder = context.createClaim(client, key);
-      const { leaseMs } = await holder.attemptAndExpectHeld();
-      assert.ok(leaseMs > 0 && Number.isFinite(leaseMs), `the lease is ${leaseMs} ms`);
-      for (let round = 0; round < 2; round += 1) {
-        const [entry] = await context.readQueue(key);
-        // Some stores read a coarse clock, and may return a little more than the lease.
-        assert.ok(
-          entry!.leaseLeftMs > 0 && entry!.leaseLeftMs <= leaseMs * 1.1,
-          `${entry!.leaseLeftMs} of ${leaseMs} ms are left`,
-        );
-        await holder.renewAndExpectHeld();
-      }
     },
   ),
 ];

@@ -11,26 +11,6 @@ import type { TestContext } from '../test-context.js';
 export const notificationsCases = [
   ...addTag(
     'notifications',
-    defineMutexCase('a waiter is notified when it is granted', async (context) => {
-      const key = await context.createMutexKey();
-      const [clientA, clientB] = await context.connectTwo();
-      const holder = context.createClaim(clientA, key);
-      const waiter = context.createClaim(clientB, key);
-      const notifications = collectNotifications(waiter);
-      await holder.attemptAndExpectHeld();
-      await waiter.attemptAndExpectWaiting(1);
-      await waitForInFlightNotifications(context);
-      notifications.length = 0;
-      await holder.withdrawAndExpectRemoved();
-      await context.waitUntil('the waiter is notified', () => notifications.length > 0);
-      const { sequence } = await waiter.attemptAndExpectHeld();
-      for (const status of notifications)
-        if (status?.held) assert.equal(status.sequence, sequence, 'sequence in the notification');
-    }),
-  ),
-
-  ...addTag(
-    'notifications',
     defineSingleCase('after a withdrawal, every newly granted claim is notified', async (context) => {
       const clients = await context.connectTwo();
       // `withdrawn` and `granted` are zero-based positions in the queue, and `limits` has the `maxHolders` of each
@@ -79,7 +59,7 @@ export const notificationsCases = [
 
   ...addTag(
     'notifications',
-    defineMutexCase('after one of two watches has ended, only the other claim is notified', async (context) => {
+    defineMutexCase('a waiter is notified when it is granted, unless its watch has ended', async (context) => {
       const key = await context.createMutexKey();
       const [clientA, clientB] = await context.connectTwo();
       const holder = context.createClaim(clientA, key);
@@ -101,7 +81,9 @@ export const notificationsCases = [
       notifications.length = 0;
       await unwatched.withdrawAndExpectRemoved();
       await context.waitUntil('the other waiter is notified', () => notifications.length > 0);
-      await waiter.attemptAndExpectHeld();
+      const { sequence } = await waiter.attemptAndExpectHeld();
+      for (const status of notifications)
+        if (status?.held) assert.equal(status.sequence, sequence, 'sequence in the notification');
     }),
   ),
 

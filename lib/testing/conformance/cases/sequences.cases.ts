@@ -28,19 +28,6 @@ export const sequencesCases = [
     }
   }),
 
-  defineSingleCase('sequences rise over a lease that has ended', async (context) => {
-    const key = context.createKey();
-    const [client, other] = [await context.connect(context.shortLeaseMs), await context.connect()];
-    const checker = new SequenceChecker();
-    const expiringClaim = context.createClaim(client, key, { leaseMs: context.shortLeaseMs });
-    checker.add(await expiringClaim.attemptUntilHeld());
-    await context.disconnect(client);
-    const nextHolder = context.createClaim(other, key);
-    checker.add(await nextHolder.attemptUntilHeld());
-    await nextHolder.withdrawAndExpectRemoved();
-    checker.add(await context.createClaim(other, key).attemptAndExpectHeld());
-  }),
-
   defineSingleCase(
     'holders of a shared key have different sequences, in the order in which they joined',
     async (context) => {

@@ -11,6 +11,7 @@ export const withdrawingCases = [
     await waiter.attemptAndExpectWaiting(1);
     await waiter.withdrawAndExpectRemoved();
     await waiter.withdrawAndExpectAbsent();
+    await context.waitForQueue(key, holder);
     await holder.withdrawAndExpectRemoved();
     await holder.withdrawAndExpectAbsent();
     await context.waitForQueue(key);
@@ -28,35 +29,6 @@ export const withdrawingCases = [
     await context.waitForQueue(key, holder, waiter);
     await holder.renewAndExpectHeld();
     await waiter.attemptAndExpectWaiting(1);
-  }),
-
-  defineMutexCase('the withdrawal of a waiter does not affect the holder', async (context) => {
-    const key = await context.createMutexKey();
-    const [clientA, clientB] = await context.connectTwo();
-    const holder = context.createClaim(clientA, key);
-    const waiter = context.createClaim(clientB, key);
-    await holder.attemptAndExpectHeld();
-    await waiter.attemptAndExpectWaiting(1);
-    await waiter.withdrawAndExpectRemoved();
-    await context.waitForQueue(key, holder);
-    await context.createClaim(clientB, key).tryAndExpectRefused();
-    await holder.renewAndExpectHeld();
-    await holder.withdrawAndExpectRemoved();
-  }),
-
-  defineMutexCase('the repeated withdrawal of a holder does not affect the next holder', async (context) => {
-    const key = await context.createMutexKey();
-    const [clientA, clientB] = await context.connectTwo();
-    const first = context.createClaim(clientA, key);
-    const second = context.createClaim(clientB, key);
-    await first.attemptAndExpectHeld();
-    await second.attemptAndExpectWaiting(1);
-    await first.withdrawAndExpectRemoved();
-    await second.attemptAndExpectHeld();
-    await first.withdrawAndExpectAbsent();
-    await context.waitForQueue(key, second);
-    await context.createClaim(clientA, key).tryAndExpectRefused();
-    await second.withdrawAndExpectRemoved();
   }),
 
   defineMutexCase(

@@ -19,18 +19,11 @@ export const listingCases: readonly StoreCase[] = [
     },
   },
   {
-    name: 'a deleted key is not listed',
-    async run({ store, other }) {
-      await writeValue(store, 'kept', A);
-      await sendWrite(store, createWrite('deleted', null, await writeValue(store, 'deleted', A)));
-      assert.deepEqual(await listKeys(other, ''), ['kept']);
-    },
-  },
-  {
-    name: 'all keys are listed, even if they need several pages',
+    name: 'all keys that have a value are listed, even if they need several pages',
     async run({ store, other }) {
       const keys = Array.from({ length: 1_100 }, (_, index) => `k${index}`);
       await forEachKey(store, ['j', ...keys, 'l'], (key) => writeValue(store, key, A));
+      await sendWrite(store, createWrite('k', null, await writeValue(store, 'k', A)));
       assert.deepEqual(await listKeys(other, 'k'), keys.toSorted());
     },
   },

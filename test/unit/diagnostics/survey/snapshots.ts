@@ -44,7 +44,6 @@ export function process(host: string, facts: Partial<ProcessSnapshot> = {}): Pro
     lossCount: 0,
     pauses: { count: 0, longestMs: 0 },
     latencyMs: 2,
-    lastRenewalAgoMs: 500,
     ageMs: 1_000,
     namespace: undefined,
     ...facts,

@@ -1,23 +1,23 @@
 /**
- * A sweep stops after it has found this many unexpired reservations. A call adds at most one reservation, so expired
- * ones cannot pile up.
+ * A sweep stops after it has found this many unexpired keys. A call adds at most one key, so expired ones cannot pile
+ * up.
  */
 const LIVE_KEYS_PER_SWEEP = 2;
 /** The most keys that one sweep checks, so that it does not block the event loop. */
 const MAX_KEYS_PER_SWEEP = 1_000;
 
 /**
- * The keys of a MemoryBackend that have a reservation. Sweeps check them in rotation, because a reservation has no
- * timer, and its key may never be used again.
+ * The keys of reservations or records in a MemoryBackend. Sweeps check them in rotation, because they have no timer,
+ * and may never be used again.
  *
  * @internal
  */
-export class ReservedKeys {
+export class ExpiringKeys {
   private readonly keys = new Set<string>();
   /** The keys that the sweeps have not checked yet in their current round. */
   private uncheckedKeys = this.keys.values();
 
-  /** @param prune Removes the reservation of a key if it has expired, and then calls `delete`. */
+  /** @param prune Removes the entry of a key if it has expired, and then calls `delete`. */
   constructor(private readonly prune: (key: string) => void) {}
 
   add(key: string): void {
@@ -28,7 +28,7 @@ export class ReservedKeys {
     this.keys.delete(key);
   }
 
-  /** Checks the next few keys, and continues for as long as their reservations have expired. */
+  /** Checks the next few keys, and continues for as long as they have expired. */
   sweep(): void {
     let liveCount = 0;
     for (let checks = 0; checks < MAX_KEYS_PER_SWEEP; checks++) {
