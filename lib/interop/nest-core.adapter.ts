@@ -8,15 +8,15 @@
  * | `isDependencyTreeStatic`, `isTransient`                   | telling the scope of a class                     |
  * | `distance` of a module                                    | ordering the lifecycle hooks                     |
  * | `imports` of a module, and the order of the modules       | recognizing a lazy module                        |
- * | `__interceptors__`                                        | finding the handlers that LockInterceptor covers |
- * | `__sse__`                                                 | ending the wait of a disconnected `@Sse` client  |
- * | `path`                                                    | keeping the order of the routes                  |
- * | `__filterCatchExceptions__`, `getGlobalRequestFilters`    | passing the status 500 to a catch-all filter     |
+ * | `INTERCEPTORS_METADATA`                                   | finding the handlers that LockInterceptor covers |
+ * | `SSE_METADATA`                                            | ending the wait of a disconnected `@Sse` client  |
+ * | `PATH_METADATA`                                           | keeping the order of the routes                  |
+ * | `FILTER_CATCH_EXCEPTIONS`, `getGlobalRequestFilters`      | passing the status 500 to a catch-all filter     |
  * | `getGlobalGuards`, `getGlobalRequestGuards`               | the advice of the dashboard about global guards  |
- * | `self:paramtypes`, `optional:paramtypes`,                 | finding the classes that inject a lock service   |
- * | `self:properties_metadata`                                |                                                  |
+ * | `SELF_DECLARED_DEPS_METADATA`, `OPTIONAL_DEPS_METADATA`,  | finding the classes that inject a lock service   |
+ * | `PROPERTY_DEPS_METADATA`                                  |                                                  |
  *
- * The metadata keys are imported from Nest, so a version without one of them fails to load this file.
+ * The metadata keys are imported from Nest, so they follow its changes. An ES module fails to load if one is missing.
  */
 import 'reflect-metadata';
 import type { ExceptionFilter, Type } from '@nestjs/common';

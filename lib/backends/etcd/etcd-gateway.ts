@@ -109,6 +109,7 @@ export class EtcdGateway {
   /** The index of the cluster member that receives the next request. */
   private memberIndex: number;
   /** Whether any member has sent an HTTP response, which proves that the URLs have the right protocol. */
+  private hasReceivedResponse = false;
   private isClosed = false;
 
   constructor(
@@ -219,10 +220,13 @@ export class EtcdGateway {
 
   private async sendToMember(endpoint: URL, request: GatewayRequest, token: string | undefined): Promise<unknown> {
     try {
-      return await readResponse(await this.post(endpoint, request, token), request.onMessage, request.redact);
+      const response = await this.post(endpoint, request, token);
+      this.hasReceivedResponse = true;
+      return await readResponse(response, request.onMessage, request.redact);
     } catch (error) {
       const { code, message } = getErrorDetails(error);
-      if (endpoint.protocol !== 'http:' || !['ECONNRESET', 'EPIPE'].includes(code)) throw error;
+      const wasReset = ['ECONNRESET', 'EPIPE'].includes(code);
+      if (!wasReset || this.hasReceivedResponse || endpoint.protocol !== 'http:') throw error;
       // etcd closes a plain connection to its TLS port without a response, which looks like a temporary failure.
       throw Object.assign(new Error(`${message} (if the server expects TLS, use a url with https://)`), { code });
     }

@@ -42,3 +42,8 @@ export function toQueueSnapshot(queue: CachedQueue, now: number): QueueSnapshot 
     waitingMs: Math.max(0, Date.now() - (now - readAt) - (waiters[0]?.since?.getTime() ?? Date.now())),
   };
 }
+
+/** Returns whether a queue has been read, and was empty. */
+export function isFree(queue: CachedQueue | undefined): boolean {
+  return queue !== undefined && queue.holders.length + queue.waiters.length === 0;
+}

@@ -5,7 +5,7 @@ import type { LockManager } from '../../core/lock-manager.js';
 import { systemClock } from '../../utils/clock.js';
 import { waitWithTimeout } from '../../utils/wait-with-timeout.js';
 import { type ProcessSnapshot, readReports } from '../reports/process-report.js';
-import { type CachedQueue, toCachedQueue, toQueueSnapshot } from './cached-queue.js';
+import { type CachedQueue, isFree, toCachedQueue, toQueueSnapshot } from './cached-queue.js';
 import { diagnose } from './diagnosis.js';
 import { findGaps, findUnconfirmedProcesses, findUnreportedHolds, isNamespaceInDoubt } from './gaps.js';
 import { type JobsSnapshot, readJobRuns } from './job-runs.js';
@@ -81,6 +81,8 @@ export class LockScanner {
   /** Called after each scan, when `findings` has been updated. */
   onScanCompleted = (): void => undefined;
   keyList: KeyList = { keys: [], isTruncated: false };
+  /** The listed keys, except those that were free when their queue was last read. */
+  lockedKeys: readonly string[] = [];
   /** The cached queues, by key. */
   readonly queues = new Map<string, CachedQueue>();
   /** The most recent snapshots, oldest first. */
@@ -113,14 +115,6 @@ export class LockScanner {
 
   get snapshot(): Snapshot {
     return this.history.at(-1) ?? this.createSnapshot(false);
-  }
-
-  /** Returns the listed keys with this prefix, except those that were free when their queue was last read. */
-  findLockedKeys(prefix = ''): readonly string[] {
-    return this.findListedKeys(prefix).filter((key) => {
-      const queue = this.queues.get(key);
-      return queue === undefined || queue.holders.length + queue.waiters.length > 0;
-    });
   }
 
   /** Forces the next `refresh` to start a scan, so that a viewer sees a change that was just made. */
@@ -181,7 +175,10 @@ export class LockScanner {
       const lists = page === undefined ? [] : [this.listing.runIfDue(), this.jobListing.runIfDue()];
       await waitWithTimeout(systemClock, waitMs, Promise.all(lists));
       this.suspectKeys = this.findSuspectKeys();
-      const pageKeys = page?.prefixes.flatMap((prefix) => this.findListedKeys(prefix).slice(0, page.size)) ?? [];
+      const { keys: listedKeys } = this.keyList;
+      const pageKeys =
+        page?.prefixes.flatMap((prefix) => listedKeys.filter((key) => key.startsWith(prefix)).slice(0, page.size)) ??
+        [];
       // With many viewers, the pages take turns, so that the cost of a scan does not grow with their number.
       const dueKeys = this.sortByReadTime(pageKeys).slice(0, page?.size);
       await this.readQueues([...keys, ...this.suspectKeys, ...dueKeys], deadline);
@@ -199,6 +196,7 @@ export class LockScanner {
     const previous = this.snapshot;
     for (const { key, readAt } of queues.values())
       if (performance.now() - readAt > BREAK_MS && !this.suspectKeys.has(key)) queues.delete(key);
+    this.lockedKeys = keyList.keys.filter((key) => !isFree(queues.get(key)));
     const snapshot = this.createSnapshot(needsVerdict);
     const history = this.history.filter(({ at }) => snapshot.at - at <= HISTORY_MS);
     const recent = this.history.filter(({ at }) => snapshot.at - at < BREAK_MS);
@@ -276,10 +274,6 @@ export class LockScanner {
   private async listKeys(): Promise<void> {
     this.keyList = await readKeyList(this.locks.list({ prefix: this.options.prefix ?? '' }));
     this.lastResponseAt = performance.now();
-  }
-
-  private findListedKeys(prefix: string): readonly string[] {
-    return this.keyList.keys.filter((key) => key.startsWith(prefix));
   }
 
   /** Returns the keys that callers wait for or were refused, that make a job skip, or that a silent process held. */

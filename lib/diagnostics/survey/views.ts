@@ -54,7 +54,7 @@ export function buildVerdict(scanners: readonly LockScanner[]): Verdict {
     const headline = 'Nothing is stored here. The application is idle, or it uses another prefix or table.';
     return { state: 'ok', headline, findings, gaps };
   }
-  const keyCount = scanners.reduce((sum, scanner) => sum + scanner.findLockedKeys().length, 0);
+  const keyCount = scanners.reduce((sum, scanner) => sum + scanner.lockedKeys.length, 0);
   const prefix = scanners.some(({ keyList }) => keyList.isTruncated) ? 'More than ' : '';
   return {
     state: 'ok',
@@ -161,7 +161,7 @@ export function buildKeyRows(
   prefix: string,
   limit: number,
 ): { rows: KeyRow[]; matching: number } {
-  const { findingsByKey, refusalsByKey, snapshot } = scanner;
+  const { findingsByKey, lockedKeys, refusalsByKey, snapshot } = scanner;
   const watchedKeys = snapshot.queues
     .filter(({ claim, key, waiters }) => key.startsWith(prefix) && (claim !== undefined || waiters > 0))
     .map(({ key, waiters }) => ({
@@ -173,7 +173,7 @@ export function buildKeyRows(
     .toSorted(compareKeyRows)
     .map(({ key }) => key);
   // The list of keys may lack a watched key, because it may be a few seconds older than the queues.
-  const keys = [...new Set([...watchedKeys, ...scanner.findLockedKeys(prefix)])];
+  const keys = [...new Set([...watchedKeys, ...lockedKeys.filter((key) => key.startsWith(prefix))])];
   const rows = keys.slice(0, limit).map((key) => buildKeyRow(scanner, key));
   return { rows: rows.toSorted(compareKeyRows), matching: keys.length };
 }

@@ -26,8 +26,8 @@ function createMonitor(): SkipMonitor {
   return new SkipMonitor(locks, { name: 'import', operation: 'Orders.import' }, logger);
 }
 
-function createRun(id: string, application = 'shop'): BlockingRun {
-  return { id, process: JSON.stringify([application, 'web-1', 7]) };
+function createRun(id: string): BlockingRun {
+  return { id, process: JSON.stringify(['shop', 'web-1', 7]) };
 }
 
 async function getRepeated(): Promise<boolean[]> {
