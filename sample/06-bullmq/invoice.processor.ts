@@ -1,4 +1,5 @@
 import { Processor, WorkerHost } from '@nestjs/bullmq';
+import type { BeforeApplicationShutdown } from '@nestjs/common';
 import { DelayedError, type Job } from 'bullmq';
 import { LockNotAcquiredError } from 'nestjs-locked';
 import { InvoicesService } from './invoices.service.js';
@@ -9,7 +10,7 @@ export interface InvoiceJob {
 
 /** Runs one job of each customer at a time, over all workers. Jobs of different customers run concurrently. */
 @Processor('invoices', { concurrency: 4 })
-export class InvoiceProcessor extends WorkerHost {
+export class InvoiceProcessor extends WorkerHost implements BeforeApplicationShutdown {
   constructor(private readonly invoices: InvoicesService) {
     super();
   }
@@ -24,5 +25,10 @@ export class InvoiceProcessor extends WorkerHost {
       await job.moveToDelayed(Date.now() + 50, token);
       throw new DelayedError();
     }
+  }
+
+  /** Nest would stop the worker only after InvoicesService has closed its connection, and the last jobs would fail. */
+  beforeApplicationShutdown(): Promise<void> {
+    return this.worker.close();
   }
 }
