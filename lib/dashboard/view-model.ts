@@ -42,7 +42,6 @@ export function buildViewModel(
     now: Date.now(),
     keys: {
       matching: matches.reduce((sum, { matching }) => sum + matching, 0),
-      total: scanners.reduce((sum, scanner) => sum + scanner.lockedKeys.length, 0),
       isTruncated: scanners.some(({ keyList }) => keyList.isTruncated),
       rows: matches
         .flatMap(({ rows }) => rows)

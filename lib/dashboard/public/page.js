@@ -281,8 +281,8 @@ function formatLease({ isHolder, leaseLeftMs, reservation }) {
   return hasLease ? `free in ${formatDuration(leaseLeftMs)} if its process is dead` : '';
 }
 
-function buildKeysSection({ isTruncated, rows, total }) {
-  const text = `Only ${formatCount(total, 'key')} are listed. To see any other key, add # and its name to the address.`;
+function buildKeysSection({ isTruncated, rows }) {
+  const text = 'Not all keys are listed. To see any other key, add # and its name to the address.';
   return [buildKeysTable(rows), isTruncated ? createElement('p', { class: 'footnote' }, text) : ''];
 }
 

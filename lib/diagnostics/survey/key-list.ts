@@ -21,3 +21,22 @@ export async function readKeyList(source: AsyncIterable<string>): Promise<KeyLis
   }
   return { keys: [...found].toSorted(), isTruncated: false };
 }
+
+/** Returns the keys with the prefix. Each viewer has its own prefix, so a filter over all keys would be too slow. */
+export function findByPrefix(sortedKeys: readonly string[], prefix: string): readonly string[] {
+  const from = countWhile(sortedKeys, (key) => key < prefix);
+  const to = countWhile(sortedKeys, (key) => key < prefix || key.startsWith(prefix));
+  return sortedKeys.slice(from, to);
+}
+
+/** Counts the leading keys that satisfy the predicate, by binary search. It must be false for all other keys. */
+function countWhile(keys: readonly string[], predicate: (key: string) => boolean): number {
+  let [low, high] = [0, keys.length];
+  while (low < high) {
+    const middle = (low + high) >> 1;
+    const key = keys[middle];
+    if (key !== undefined && predicate(key)) low = middle + 1;
+    else high = middle;
+  }
+  return low;
+}

@@ -9,7 +9,7 @@ import { type CachedQueue, isFree, toCachedQueue, toQueueSnapshot } from './cach
 import { diagnose } from './diagnosis.js';
 import { findGaps, findUnconfirmedProcesses, findUnreportedHolds, isNamespaceInDoubt } from './gaps.js';
 import { type JobsSnapshot, readJobRuns } from './job-runs.js';
-import { type KeyList, readKeyList } from './key-list.js';
+import { findByPrefix, type KeyList, readKeyList } from './key-list.js';
 import { LockProbe } from './lock-probe.js';
 import { PeriodicRead } from './periodic-read.js';
 import { isInSameNamespace, isLivePeer, isSilent, type Refusals, sumRefusals } from './report-queries.js';
@@ -176,9 +176,7 @@ export class LockScanner {
       await waitWithTimeout(systemClock, waitMs, Promise.all(lists));
       this.suspectKeys = this.findSuspectKeys();
       const { keys: listedKeys } = this.keyList;
-      const pageKeys =
-        page?.prefixes.flatMap((prefix) => listedKeys.filter((key) => key.startsWith(prefix)).slice(0, page.size)) ??
-        [];
+      const pageKeys = page?.prefixes.flatMap((prefix) => findByPrefix(listedKeys, prefix).slice(0, page.size)) ?? [];
       // With many viewers, the pages take turns, so that the cost of a scan does not grow with their number.
       const dueKeys = this.sortByReadTime(pageKeys).slice(0, page?.size);
       await this.readQueues([...keys, ...this.suspectKeys, ...dueKeys], deadline);

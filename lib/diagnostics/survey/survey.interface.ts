@@ -153,7 +153,6 @@ export interface ViewModel extends Verdict {
   readonly keys: {
     /** The number of keys with the prefix. */
     readonly matching: number;
-    readonly total: number;
     readonly isTruncated: boolean;
     readonly rows: readonly KeyRow[];
   };

@@ -6,6 +6,7 @@ import type { CachedQueue } from './cached-queue.js';
 import { compareSeverity } from './diagnosis.js';
 import { formatAsCode, formatCount, formatProcessName } from './format.js';
 import { isOverdue, type JobSnapshot } from './job-runs.js';
+import { findByPrefix } from './key-list.js';
 import type { LockScanner } from './lock-scanner.js';
 import { countWaiters, findReportedHolder, isInSameNamespace, isLive, isSilent } from './report-queries.js';
 import { LONG_HOLD_MS } from './survey.constants.js';
@@ -161,27 +162,19 @@ export function buildKeyRows(
   prefix: string,
   limit: number,
 ): { rows: KeyRow[]; matching: number } {
-  const { findingsByKey, lockedKeys, refusalsByKey, snapshot } = scanner;
+  const { lockedKeys, snapshot } = scanner;
   const watchedKeys = snapshot.queues
     .filter(({ claim, key, waiters }) => key.startsWith(prefix) && (claim !== undefined || waiters > 0))
-    .map(({ key, waiters }) => ({
-      key,
-      severity: findingsByKey.get(key)?.severity,
-      waiters,
-      refused: refusalsByKey.get(key)?.count ?? 0,
-    }))
-    .toSorted(compareKeyRows)
     .map(({ key }) => key);
   // The list of keys may lack a watched key, because it may be a few seconds older than the queues.
-  const keys = [...new Set([...watchedKeys, ...lockedKeys.filter((key) => key.startsWith(prefix))])];
-  const rows = keys.slice(0, limit).map((key) => buildKeyRow(scanner, key));
-  return { rows: rows.toSorted(compareKeyRows), matching: keys.length };
+  const unlistedKeys = watchedKeys.filter((key) => findByPrefix(lockedKeys, key)[0] !== key);
+  const listedKeys = findByPrefix(lockedKeys, prefix);
+  const rows = [...new Set([...watchedKeys, ...listedKeys.slice(0, limit)])].map((key) => buildKeyRow(scanner, key));
+  return { rows: rows.toSorted(compareKeyRows).slice(0, limit), matching: listedKeys.length + unlistedKeys.length };
 }
 
-type KeyRank = Pick<KeyRow, 'key' | 'severity' | 'waiters' | 'refused'>;
-
 /** Sorts keys by severity, by the number of waiting and refused callers, and by name. */
-export function compareKeyRows(a: KeyRank, b: KeyRank): number {
+export function compareKeyRows(a: KeyRow, b: KeyRow): number {
   return compareSeverity(a, b) || b.waiters + b.refused - a.waiters - a.refused || (a.key < b.key ? -1 : 1);
 }
 

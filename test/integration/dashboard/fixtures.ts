@@ -109,7 +109,7 @@ export const CALM: ViewModel = {
     failed: createFigure('0', 'count'),
     lost: createFigure('0', 'count'),
   },
-  keys: { matching: 4, total: 4, isTruncated: false, rows: calmKeys },
+  keys: { matching: 4, isTruncated: false, rows: calmKeys },
   jobs: {
     total: 3,
     rows: [cartJob, createJob('Invoices.export', '0 * * * * UTC', HOUR, 'ccccccfccccccccccccc', 6_200), reportJob],
@@ -166,7 +166,6 @@ export const TROUBLED: ViewModel = {
   },
   keys: {
     matching: 6,
-    total: 6,
     isTruncated: false,
     rows: [
       hangingKey,

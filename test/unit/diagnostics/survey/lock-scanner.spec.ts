@@ -47,6 +47,20 @@ describe('the view model', () => {
     expect(inspect).toHaveBeenCalledTimes(50);
   });
 
+  it.each([
+    ['', 4, ['a', 'b', 'b:1', 'c']],
+    ['b', 2, ['b', 'b:1']],
+    ['b:', 1, ['b:1']],
+    ['c', 1, ['c']],
+    ['aa', 0, []],
+    ['d', 0, []],
+  ])('shows the keys with the prefix "%s"', async (prefix, matching, keys) => {
+    for (const key of ['c', 'b:1', 'a', 'b']) await locks.acquire(key);
+    await viewAfter(0);
+    const view = buildViewModel(scanners, prefix, undefined, 'default');
+    expect(view.keys).toMatchObject({ matching, rows: keys.map((key) => ({ key })) });
+  });
+
   it('waits for a report of unknown age to change, and takes a long silence from the clock', async () => {
     const list = backend.records.list.bind(backend.records);
     jest.spyOn(backend.records, 'list').mockImplementation(async function* (prefix) {
