@@ -1,5 +1,6 @@
 import { wrapBackendError } from '../errors/lock-backend.error.js';
 import { LockConfigError } from '../errors/lock-config.error.js';
+import { isFencedError } from '../errors/lock-lost.error.js';
 import { LockNotAcquiredError } from '../errors/lock-not-acquired.error.js';
 import { markThrownByBody } from '../errors/lock.error.js';
 import { quote } from '../errors/messages.js';
@@ -23,8 +24,6 @@ import type {
   LockKeys,
   LockManagerOptions,
   RunOptions,
-  TransactionOptions,
-  TransactionRunner,
 } from './api/lock-options.interface.js';
 import type { Body, Lock } from './api/lock.interface.js';
 import {
@@ -506,16 +505,24 @@ export class LockManager {
     const { minHoldMs, transaction } = request;
     // For a nested call, only the `minHoldMs` of the outer call applies.
     if (minHoldMs > 0 && !lock.isReentered) lock.setMinHold(minHoldMs);
-    const work =
-      transaction && transactions !== undefined
-        ? wrapInTransaction(this.runtime, transactions, transaction, body)
-        : body;
+    let work = body;
+    let hasBodyStarted = !transaction;
+    if (transaction && transactions !== undefined) {
+      const startBody = async (): Promise<T> => {
+        hasBodyStarted = true;
+        return body(lock);
+      };
+      work = () => transactions.run(lock, startBody, transaction === true ? {} : transaction);
+    }
     const context = new LockContext(backend, lock, lockContextStorage.getStore());
     let result: T;
     const runningBody = this.lifecycle.runningBodies.add();
     try {
       result = await lockContextStorage.run(context, invokeEagerly<T>, work, lock);
     } catch (error) {
+      // An error before the body comes from the database or from the fence. A lost lock is already counted as a loss.
+      const hasFailed = !hasBodyStarted || (isFencedError(error) && error.key === lock.key);
+      if (hasFailed && !lock.signal.aborted) this.runtime.recordFailedCall(error);
       markThrownByBody(error);
       throw error;
     } finally {
@@ -607,28 +614,6 @@ export class LockManager {
       throw wrapBackendError(error, { key, backend: this.backend.name });
     }
   }
-}
-
-/** An error before the body comes from the database or from the fence, and counts as a failed call. */
-function wrapInTransaction<T>(
-  runtime: Runtime,
-  transactions: TransactionRunner,
-  options: true | TransactionOptions,
-  body: Body<T>,
-): Body<T> {
-  return async (lock) => {
-    let hasStarted = false;
-    const start = async (): Promise<T> => {
-      hasStarted = true;
-      return body(lock);
-    };
-    try {
-      return await transactions.run(lock, start, options === true ? {} : options);
-    } catch (error) {
-      if (!hasStarted && !lock.signal.aborted) runtime.recordFailedCall(error);
-      throw error;
-    }
-  };
 }
 
 /**

@@ -74,7 +74,7 @@ export interface ProcessReport {
    * if it caused the loss of a lock, or lasted at least half of the default lease duration.
    */
   readonly pauses: { readonly count: number; readonly longestMs: number; readonly lastAgoMs?: number | undefined };
-  /** The latest call of the last five minutes that failed because of the backend. `activity` counts those calls. */
+  /** The latest call of the last five minutes that the backend or a fence has failed. `activity` counts those calls. */
   readonly lastFailure?: { readonly message: string; readonly agoMs: number } | undefined;
   /** For each key, the latest term of the last five minutes in which this process has failed as the leader. */
   readonly leaderFailures: readonly ReportedLeaderFailure[];
@@ -144,7 +144,7 @@ export interface ReportedRefusal {
 
 /**
  * `held` and `waiting` are the last sample in a bucket. The others count the events in a bucket: calls that were
- * `refused` because the key was taken, calls that `failed` because of the backend, and `lost` locks.
+ * `refused` because the key was taken, calls that `failed` because of the backend or a fence, and `lost` locks.
  */
 export type FigureName = 'held' | 'waiting' | 'refused' | 'failed' | 'lost';
 

@@ -7,6 +7,7 @@ import { fence, FencedTransactions, fenceTableSql, type FencedTransactionsOption
 import { readBalance, createAccount, createTransactions } from '../../../sample/07-transactions/break-the-lock.js';
 import { BrokenBackend } from '../../../sample/07-transactions/broken.backend.js';
 import { type Database } from '../../../sample/07-transactions/database.js';
+import { INTERNALS } from '../../../lib/core/api/internals.js';
 import { systemClock } from '../../../lib/utils/clock.js';
 import { MemoryBackend } from '../../../lib/backends/memory/index.js';
 import { type StartServer, useDatabase } from '../use-database.js';
@@ -100,6 +101,33 @@ export function testFencedTransactions(start: StartServer): void {
       outside(() => replica().run('stale', inTransaction, () => undefined)),
     );
     await expect(reading).rejects.toMatchObject({ reason: 'fenced' });
+  });
+
+  it('counts as one failed call if it is refused although its lock is held', async () => {
+    const locks = working();
+    await locks.run('foreign', inTransaction, () => undefined);
+    // The token of another namespace that uses the same table.
+    await database.query("UPDATE nestjs_locked_fences SET token = 9000000000000000000 WHERE lock_key = 'foreign'");
+    const { dialect } = database;
+    const runOwnTransaction = (lock: Lock): Promise<void> =>
+      database.transaction('READ COMMITTED', () =>
+        fence(lock, (sql, values) => database.query(sql, values), { dialect }),
+      );
+    const calls = [
+      () => locks.run('foreign', inTransaction, () => undefined),
+      () => locks.run('foreign', { ...inTransaction, mode: 'shared' }, () => undefined),
+      () => locks.run('foreign', runOwnTransaction),
+      () => locks.run('outer', () => locks.run('foreign', runOwnTransaction)),
+    ];
+    const counts: (number | undefined)[] = [];
+    for (const call of calls) {
+      await expect(call()).rejects.toMatchObject({ reason: 'fenced' });
+      // An error of the application does not count.
+      await expect(locks.run('other', inTransaction, () => Promise.reject(new Error('own')))).rejects.toThrow('own');
+      counts.push(locks[INTERNALS].runtime.failedCalls?.count);
+    }
+    expect(counts).toEqual([1, 2, 3, 4]);
+    await locks.close();
   });
 
   it('of a reader waits for no other reader, and none fails', async () => {

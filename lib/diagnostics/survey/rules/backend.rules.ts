@@ -38,7 +38,7 @@ export function detectFailedCalls({ backend, processes }: Snapshot): readonly Pr
   const { agoMs, message, process: processInfo } = latest;
   const count = failures.reduce((sum, failure) => sum + failure.count, 0);
   const sentence =
-    `${formatCount(count, 'call')} failed before the locked code ran, the last ${formatDuration(agoMs)} ago on ` +
+    `${formatCount(count, 'call')} failed, the last ${formatDuration(agoMs)} ago on ` +
     `${formatProcessName(processInfo, processes)}: ${formatReason(message)}.`;
   const remedy = `Check ${backend} and the connection to it, unless the message is about the database of a transaction.`;
   const severity = agoMs < FAILED_CALLS_WARNING_MS ? 'warning' : 'notice';
