@@ -1,6 +1,6 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { readdirSync, symlinkSync, writeFileSync } from 'node:fs';
+import { readdirSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
@@ -24,7 +24,6 @@ import { startMongoDb } from '../support/mongodb-server.js';
 import { startPostgres } from '../support/postgres-server.js';
 import { startRedisCluster } from '../support/redis-cluster.js';
 import { startRedisServer } from '../support/redis-server.js';
-import { ROOT } from '../support/source.js';
 import type { TestServer } from '../support/test-server.js';
 import { until } from '../support/until.js';
 import { startZooKeeperServer } from '../support/zookeeper-server.js';
@@ -53,9 +52,9 @@ let zooKeeper: Awaited<ReturnType<typeof startZooKeeperServer>>;
 
 beforeAll(async () => {
   const tarball = pack(full.folder);
-  install(full, tarball, ['ioredis', 'mongodb', 'mysql2', 'pg', 'zookeeper']);
-  install(withNodeRedis, tarball, ['redis']);
-  install(withoutDrivers, tarball, []);
+  full.installWithoutPeers(tarball, ['ioredis', 'mongodb', 'mysql2', 'pg', 'zookeeper']);
+  withNodeRedis.installWithoutPeers(tarball, ['redis']);
+  withoutDrivers.installWithoutPeers(tarball, []);
   [redis, postgres, zooKeeper] = await Promise.all([
     stopLater(startRedisServer({ config: { requirepass: 'hunter2', unixsocket: join(full.folder, 'redis.sock') } })),
     stopLater(startPostgres()),
@@ -276,15 +275,6 @@ describe('the installed command', () => {
     expect(outputs).toMatchObject([{ code: 3 }, { code: 3 }]);
   });
 });
-
-/** Installs the package without its peers, so that the command fails if it loads Nest. The drivers are linked. */
-function install(installation: Installation, tarball: string, drivers: readonly string[]): void {
-  installation.write('package.json', '{ "private": true }');
-  installation.add('--legacy-peer-deps', tarball);
-  for (const name of drivers) {
-    symlinkSync(join(ROOT, 'node_modules', name), join(installation.folder, 'node_modules', name));
-  }
-}
 
 async function stopLater<Server extends TestServer>(starting: Promise<Server>): Promise<Server> {
   servers.push(await starting);

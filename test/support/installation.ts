@@ -34,6 +34,13 @@ export class Installation {
     npm(this.folder, ...pnpm, ...quickly, '--store-dir=.store', ...packages);
   }
 
+  /** Installs the package without its peers, so that its command fails if it loads Nest. The drivers are linked. */
+  installWithoutPeers(tarball: string, drivers: readonly string[]): void {
+    this.write('package.json', '{ "private": true }');
+    this.add('--legacy-peer-deps', tarball);
+    for (const name of drivers) symlinkSync(join(ROOT, 'node_modules', name), join(this.folder, 'node_modules', name));
+  }
+
   /** Returns the version of an installed package. */
   versionOf(name: string): string {
     const text = readFileSync(join(this.folder, 'node_modules', name, 'package.json'), 'utf8');
