@@ -2,7 +2,7 @@ import { wrapBackendError } from '../errors/lock-backend.error.js';
 import { LockConfigError } from '../errors/lock-config.error.js';
 import { isFencedError } from '../errors/lock-lost.error.js';
 import { LockNotAcquiredError } from '../errors/lock-not-acquired.error.js';
-import { markThrownByBody } from '../errors/lock.error.js';
+import { markThrownByBody, wasThrownByBody } from '../errors/lock.error.js';
 import { quote } from '../errors/messages.js';
 import { type Clock, type Random, systemClock, systemRandom } from '../utils/clock.js';
 import { TransientMap } from '../utils/transient-map.js';
@@ -506,28 +506,31 @@ export class LockManager {
     // For a nested call, only the `minHoldMs` of the outer call applies.
     if (minHoldMs > 0 && !lock.isReentered) lock.setMinHold(minHoldMs);
     let work = body;
-    let hasBodyStarted = !transaction;
+    let isOpeningTransaction = false;
     if (transaction && transactions !== undefined) {
+      isOpeningTransaction = true;
       const startBody = async (): Promise<T> => {
-        hasBodyStarted = true;
+        isOpeningTransaction = false;
         return body(lock);
       };
       work = () => transactions.run(lock, startBody, transaction === true ? {} : transaction);
     }
     const context = new LockContext(backend, lock, lockContextStorage.getStore());
     let result: T;
+    let failure: unknown;
     const runningBody = this.lifecycle.runningBodies.add();
     try {
       result = await lockContextStorage.run(context, invokeEagerly<T>, work, lock);
     } catch (error) {
-      // An error before the body comes from the database or from the fence. A lost lock is already counted as a loss.
-      const hasFailed = !hasBodyStarted || (isFencedError(error) && error.key === lock.key);
-      if (hasFailed && !lock.signal.aborted) this.runtime.recordFailedCall(error);
+      // The errors of the application do not count as failed calls. Of nested calls, only the innermost one counts.
+      if (isOpeningTransaction || (isFencedError(error) && !wasThrownByBody(error))) failure = error;
       markThrownByBody(error);
       throw error;
     } finally {
       runningBody.done();
       await lock.releaseWithin(request.backendTimeoutMs);
+      // A lost lock counts as a loss instead. The release may be the first to show the loss.
+      if (failure !== undefined && lock.loss === undefined) this.runtime.recordFailedCall(failure);
       context.clear();
       if (transaction) await context.runDeferredTask();
     }

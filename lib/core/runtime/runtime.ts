@@ -131,7 +131,7 @@ export class Runtime {
     return this.recentLosses;
   }
 
-  /** Undefined if the backend has not failed any call so far. */
+  /** Undefined if no call has failed so far. */
   get failedCalls(): FailedCalls | undefined {
     return this.failures;
   }

@@ -43,7 +43,7 @@ export const SLOW_BACKEND_MS = 300;
  * collecting more would be wasted work.
  */
 const MAX_ENTRIES = 40;
-const MAX_MESSAGE_LENGTH = 300;
+const MAX_MESSAGE_LENGTH = 600;
 
 /** The fields and methods of a lock service that the reporter uses. */
 interface ReportSource extends LockManagerInternals {

@@ -118,6 +118,8 @@ export function testFencedTransactions(start: StartServer): void {
       () => locks.run('foreign', { ...inTransaction, mode: 'shared' }, () => undefined),
       () => locks.run('foreign', runOwnTransaction),
       () => locks.run('outer', () => locks.run('foreign', runOwnTransaction)),
+      () => locks.run('foreign', () => locks.run('foreign', { reentrant: true }, runOwnTransaction)),
+      () => locks.run('foreign', () => locks.run('foreign', { ...inTransaction, reentrant: true }, () => undefined)),
     ];
     const counts: (number | undefined)[] = [];
     for (const call of calls) {
@@ -126,7 +128,15 @@ export function testFencedTransactions(start: StartServer): void {
       await expect(locks.run('other', inTransaction, () => Promise.reject(new Error('own')))).rejects.toThrow('own');
       counts.push(locks[INTERNALS].runtime.failedCalls?.count);
     }
-    expect(counts).toEqual([1, 2, 3, 4]);
+    expect(counts).toEqual([1, 2, 3, 4, 5, 6]);
+
+    // Only the release shows that this lock was taken away. It counts as a loss alone.
+    const forgetful = new BrokenBackend();
+    forgetful.claim = () => ({ ...broken.claim(), withdraw: () => false });
+    const unaware = new LockManager({ backend: forgetful });
+    await expect(unaware.run('foreign', runOwnTransaction)).rejects.toMatchObject({ reason: 'fenced' });
+    expect(unaware[INTERNALS].runtime).toMatchObject({ failedCalls: undefined, losses: [{ reason: 'not-found' }] });
+    await unaware.close();
     await locks.close();
   });
 
