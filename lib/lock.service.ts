@@ -24,7 +24,8 @@ setAfterCommitLogger((message, error) => logger.error(message, error instanceof 
  *
  * At shutdown, the application stops accepting requests. Locks are granted until the shutdown hooks of all other
  * modules have run. The shutdown waits up to `drainMs` milliseconds for running calls (default: 10,000). A call that
- * takes longer loses its lock.
+ * takes longer keeps its lock until those hooks have run. If it is still running then, the lock is lost, and its key
+ * stays locked for the rest of its lease.
  */
 @SetMetadata(LOCK_SERVICE_METADATA, true)
 @Injectable()
@@ -44,14 +45,8 @@ export class LockService extends LockManager {
    */
   async prepareClose(): Promise<void> {
     await this[INTERNALS].waitForRunningCalls();
-    this.reporter.stop();
+    this.reporter.sendLastReport();
     await this[INTERNALS].waitForWrites();
-  }
-
-  override async close(): Promise<void> {
-    await this.drain();
-    this.reporter.stop();
-    await super.close();
   }
 }
 

@@ -50,7 +50,7 @@ import { confirmHeld } from './handles/confirm-held.js';
 import { LockContext, lockContextStorage } from './handles/lock-context.js';
 import type { LockHandle } from './handles/lock-handle.js';
 import { assertCanReenter, reenter } from './handles/reentrancy.js';
-import { createClosedError, Lifecycle } from './queue/lifecycle.js';
+import { createClosedError, Lifecycle, type ShutdownListener } from './queue/lifecycle.js';
 import { LocalQueue } from './queue/local-queue.js';
 import { type RequestAdapter, ReservationRunner } from './reservations/reservation-runner.js';
 import { Reservations } from './reservations/reservations.js';
@@ -92,10 +92,11 @@ export interface LockManagerInternals {
   /** Drains, and then waits for the calls that have begun meanwhile, until `drainMs` is over. */
   waitForRunningCalls(): Promise<void>;
   /**
-   * Waits for `Runtime.pendingWrites`, for a part of the time that the close has for its cleanup. See also
-   * `LockBackend.usesApplicationClient`.
+   * Waits for `Runtime.pendingWrites`, for a part of the time that the close has for its cleanup. The application may
+   * then close a client that it has lent to the backend.
    */
   waitForWrites(): Promise<void>;
+  setShutdownListener(listener: ShutdownListener): void;
   /** Resolves when some caller has closed the lock manager. */
   waitUntilClosed(): Promise<void>;
 }
@@ -130,7 +131,7 @@ export class LockManager {
     this.defaultAcquireRequest = resolveLockRequest({}, this.options, false);
     this.origin = { service: this.options.name, backend: backend.name };
     this.runtime = new Runtime(backend, clock, random, this.origin);
-    this.lifecycle = new Lifecycle(this.runtime, this.options.drainMs, this.queues);
+    this.lifecycle = new Lifecycle(this.runtime, this.options, this.queues);
     this.reservations = new Reservations(this.runtime, this.lifecycle, this.options);
     this.reservationRunner = new ReservationRunner(this.runtime, this.lifecycle, this.options.transactions, {
       resolveOptions: (runOptions) => this.resolveRunOptions(runOptions),
@@ -146,6 +147,7 @@ export class LockManager {
       drain: (otherWork, acceptMs) => this.lifecycle.drain(otherWork, acceptMs),
       waitForRunningCalls: () => this.lifecycle.waitForRunningCalls(),
       waitForWrites: () => this.lifecycle.waitForWrites(),
+      setShutdownListener: (listener) => this.lifecycle.setListener(listener),
       waitUntilClosed: () => this.lifecycle.lifetime.wait(),
       runInternal: (key, runOptions, body) => this.runWithKeys(key, () => [key], runOptions, body),
     };
@@ -426,8 +428,8 @@ export class LockManager {
    * only if it already has its lock. Do not await `drain` inside a `run` callback, because `drain` would wait for that
    * callback.
    *
-   * After `drainMs`, the promise resolves in any case. The calls that started earlier then get LockBackendError, or
-   * lose their locks. A later call has `drainMs` from its own start, unless `close` is called.
+   * After `drainMs`, the promise resolves in any case. No lock is taken away, and waiters keep their `waitMs`. A wait
+   * without a limit gets the default `waitMs` more, at least 20 seconds, and then fails with LockBackendError.
    */
   drain(): Promise<void> {
     return this.lifecycle.drain();
@@ -437,8 +439,9 @@ export class LockManager {
    * Shuts the lock manager down:
    * 1. It drains, and waits up to `drainMs` for all `run` calls to finish. If no `run` callback is running and the
    *    backend does not respond for 1.25 s, the waiters get LockBackendError early.
-   * 2. It revokes the remaining locks, which aborts their signals. A key stays locked until its `minHoldMs` is over,
-   *    except with `MemoryBackend`.
+   * 2. It rejects the remaining waiters. The remaining locks are lost, which aborts their signals. Their code may still
+   *    be running, so each key stays locked for the rest of its lease, and at least for its `minHoldMs`. On ZooKeeper,
+   *    it stays locked until the session expires. `MemoryBackend` frees it. So release the locks of `acquire` first.
    * 3. It closes the backend, unless another lock manager uses it.
    *
    * Settles within `drainMs` plus three seconds. If the backend is down and no callback is running, it settles within
@@ -588,7 +591,7 @@ export class LockManager {
     // an unrelated caller.
     let context = reentrant === 'wait' ? undefined : currentContext;
     if (keys.length === 1) return this.acquireOne(context, keys[0]!, adapt(keys[0]!, request));
-    return acquireInOrder(runtime, keys, request, async (key, keyRequest) => {
+    return acquireInOrder(runtime, this.lifecycle, keys, request, async (key, keyRequest) => {
       const lock = await this.acquireOne(context, key, adapt(key, keyRequest));
       // Add the lock to the context, so that diagnostics show it as held while the call waits for the next key.
       context = new LockContext(runtime.backend, lock, context);

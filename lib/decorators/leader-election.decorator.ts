@@ -27,7 +27,7 @@ const OPTION_RULES: OptionRules<LeaderElectionOptions> = {
  * ```
  *
  * Each replica joins the election when its application has started. If the leader shuts down gracefully, the next
- * replica takes over when `onLeadershipLost` has finished, or after `drainMs` at the latest. If the leader crashes, the
+ * replica takes over when `onLeadershipLost` has finished. If the application closes before that, or crashes, the
  * next replica takes over when the lease has expired. A leader that is paused for longer than its lease may not know
  * yet that it was replaced. So check `lock.held`, or use `lock.fencingToken`, before a step that must not happen twice.
  *

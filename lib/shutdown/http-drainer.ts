@@ -1,10 +1,21 @@
-import type { IncomingMessage, Server as HttpServer, ServerResponse } from 'node:http';
-import type { Http2ServerRequest, Http2ServerResponse, ServerHttp2Session } from 'node:http2';
+import type { Server as HttpServer, ServerResponse } from 'node:http';
+import type { Http2ServerResponse, ServerHttp2Session, ServerHttp2Stream } from 'node:http2';
 import { Server, type Socket } from 'node:net';
 import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises';
+import { getOpenResponse } from '../interop/node-http.adapter.js';
 import { TransientMap } from '../utils/transient-map.js';
 
 type Response = ServerResponse | Http2ServerResponse;
+
+export interface DrainOptions {
+  /**
+   * How long idle connections stay open for another request, in milliseconds. The response to that request has the
+   * header `Connection: close`.
+   */
+  readonly nextRequestMs?: number;
+  /** Whether an idle server frees its port synchronously, instead of looking for new connections first. */
+  readonly freesIdlePort?: boolean;
+}
 
 /**
  * During a drain, idle connections are closed when no request has arrived for this many milliseconds. Closing a
@@ -21,6 +32,8 @@ const ACCEPT_TIMEOUT_MS = 1_000;
 /** How many connections the operating system queues for a server, with the default `backlog` of Node.js. */
 const MAX_QUEUED_CONNECTIONS = 512;
 const POLL_INTERVAL_MS = 5;
+/** A server that has accepted this many connections within a second is not idle, even between two requests. */
+const BUSY_CONNECTIONS_PER_SECOND = 10;
 
 /**
  * The open connections of a server. Closed sockets are removed when new ones arrive, and not by a `close` listener. A
@@ -49,39 +62,45 @@ class OpenSockets {
  * open connections.
  */
 export class HttpDrainer {
-  private readonly responses = new TransientMap<Response, Response>();
   private readonly sockets = new OpenSockets();
   private readonly sessions = new TransientMap<ServerHttp2Session, ServerHttp2Session>();
-  private isDraining = false;
+  private readonly streams = new TransientMap<ServerHttp2Stream, ServerHttp2Stream>();
+  /** When the most recent connections were accepted, the oldest first. */
+  private readonly acceptTimes: number[] = [];
   /** The time at which idle connections are closed. A new request may postpone this deadline. */
   private idleDeadline = 0;
 
   constructor(private readonly server: Server) {
-    // Prepend the listener, because the listener of the application may respond synchronously.
-    server.prependListener('request', (_request: IncomingMessage | Http2ServerRequest, response: Response) => {
-      trackUntilClosed(this.responses, response);
-      if (!this.isDraining) return;
-      this.idleDeadline = Math.max(this.idleDeadline, performance.now() + IDLE_TIMEOUT_MS);
-      setConnectionCloseHeader(response);
+    // Until the drain, nothing runs for an HTTP/1 request. With TLS, the response belongs to the second socket.
+    server.on('connection', (socket: Socket) => {
+      this.sockets.add(socket);
+      if (this.acceptTimes.push(performance.now()) > BUSY_CONNECTIONS_PER_SECOND) this.acceptTimes.shift();
     });
-    server.on('connection', (socket: Socket) => this.sockets.add(socket));
-    server.on('session', (session: ServerHttp2Session) => trackUntilClosed(this.sessions, session));
+    server.on('secureConnection', (socket: Socket) => this.sockets.add(socket));
+    server.on('session', (session: ServerHttp2Session) => {
+      trackUntilClosed(this.sessions, session);
+      session.on('stream', (stream) => trackUntilClosed(this.streams, stream));
+    });
   }
 
   /**
    * Drains the server. Resolves when all requests have received their responses, or when `signal` aborts. Does not wait
    * for the end of streamed responses.
-   *
-   * @param nextRequestMs How long idle connections stay open for another request, in milliseconds. The response to that
-   * request has the header `Connection: close`.
    */
-  async drain(signal: AbortSignal, nextRequestMs = IDLE_TIMEOUT_MS): Promise<void> {
+  async drain(
+    signal: AbortSignal,
+    { nextRequestMs = IDLE_TIMEOUT_MS, freesIdlePort }: DrainOptions = {},
+  ): Promise<void> {
     if (!this.server.listening) return;
-    await this.acceptPendingConnections(signal);
-    this.isDraining = true;
+    if (!(freesIdlePort && this.isIdle())) await this.acceptPendingConnections(signal);
+    // Prepend the listener, because the listener of the application may respond synchronously.
+    this.server.prependListener('request', (_request: unknown, response: Response) => {
+      this.idleDeadline = Math.max(this.idleDeadline, performance.now() + IDLE_TIMEOUT_MS);
+      setConnectionCloseHeader(response);
+    });
     // Use `close` of net.Server, because `close` of http.Server also closes idle connections immediately.
     Server.prototype.close.call(this.server);
-    for (const response of this.responses.values()) setConnectionCloseHeader(response);
+    for (const response of this.getOpenResponses()) setConnectionCloseHeader(response);
     // GOAWAY stops an HTTP/2 client from opening streams. It carries the highest possible stream ID, so that the
     // streams in flight are still served.
     for (const session of this.sessions.values()) session.goaway(0, 2 ** 31 - 1);
@@ -99,12 +118,24 @@ export class HttpDrainer {
     for (const socket of this.sockets.values()) if (isUnused(socket)) socket.destroy();
   }
 
-  /**
-   * Returns whether a request is in progress, or may still arrive on an open connection. A request whose response is
-   * being streamed does not count as in progress.
-   */
+  private isIdle(): boolean {
+    const recentCount = this.acceptTimes.filter((time) => performance.now() - time < 1_000).length;
+    if (recentCount === BUSY_CONNECTIONS_PER_SECOND) return false;
+    return !this.hasRequestInProgress() && !this.sockets.values().some(isUnused);
+  }
+
+  private getOpenResponses(): ServerResponse[] {
+    return this.sockets.values().flatMap((socket) => getOpenResponse(socket) ?? []);
+  }
+
+  /** A request whose response is being streamed does not count as in progress. */
+  private hasRequestInProgress(): boolean {
+    return [...this.getOpenResponses(), ...this.streams.values()].some(shouldWaitForResponse);
+  }
+
+  /** Returns whether a request is in progress, or may still arrive on an open connection. */
   private hasPendingRequests(polledAt: number): boolean {
-    if (this.responses.values().some(shouldWaitForResponse)) return true;
+    if (this.hasRequestInProgress()) return true;
     const sockets = this.sockets.values();
     const waitMs = sockets.some(isUnused) ? FIRST_REQUEST_TIMEOUT_MS : 0;
     return sockets.length > 0 && polledAt < this.idleDeadline + waitMs;
@@ -167,7 +198,7 @@ function setConnectionCloseHeader(response: Response): void {
 /**
  * Returns false for a response that is being streamed. A stream may never end, so the shutdown does not wait for it.
  */
-function shouldWaitForResponse({ headersSent, writableEnded }: Response): boolean {
+function shouldWaitForResponse({ headersSent, writableEnded }: ServerResponse | ServerHttp2Stream): boolean {
   return !headersSent || writableEnded;
 }
 

@@ -3,16 +3,15 @@ import type { BeforeApplicationShutdown, OnApplicationBootstrap, OnApplicationSh
 import type { HttpAdapterHost, ModulesContainer } from '@nestjs/core';
 import { INTERNALS } from '../core/api/internals.js';
 import { getLockModules, getLockServices } from '../lock-modules.util.js';
-import { HttpDrainer } from './http-drainer.js';
+import { type DrainOptions, HttpDrainer } from './http-drainer.js';
 
 /**
- * How long keep-alive connections stay open for another request after a shutdown signal. Most clients send a request
- * within this time, and the response tells them to close the connection. A direct `app.close()`, as in tests, uses the
- * shorter default of HttpDrainer.
+ * After a shutdown signal, keep-alive connections stay open for another request. Most clients send one within this
+ * time, and the response tells them to close the connection.
  */
-const NEXT_REQUEST_TIMEOUT_MS = 1_250;
-/** How long to wait for the error responses to the requests that were rejected after `drainMs`. */
-const LAST_RESPONSES_TIMEOUT_MS = 400;
+const AFTER_SIGNAL: DrainOptions = { nextRequestMs: 1_250 };
+/** A hot reload may not await `app.close()`, and the next application needs the port in the same turn. */
+const WITHOUT_SIGNAL: DrainOptions = { freesIdlePort: true };
 
 /**
  * At shutdown, waits for requests, leaders and locked methods, and closes the lock services after all other hooks. It
@@ -37,14 +36,14 @@ export class LockDrainService implements OnApplicationBootstrap, BeforeApplicati
   async beforeApplicationShutdown(signal?: string): Promise<void> {
     if (!this.isEnabled) return;
     const abortController = new AbortController();
-    const nextRequestMs = signal === undefined ? undefined : NEXT_REQUEST_TIMEOUT_MS;
-    const httpDrained = this.httpDrainer?.drain(abortController.signal, nextRequestMs);
+    const options = signal === undefined ? WITHOUT_SIGNAL : AFTER_SIGNAL;
+    const httpDrained = this.httpDrainer?.drain(abortController.signal, options);
     await Promise.all(
-      getLockServices(this.modules).map((service) => service[INTERNALS].drain(httpDrained, nextRequestMs)),
+      getLockServices(this.modules).map((service) => service[INTERNALS].drain(httpDrained, options.nextRequestMs)),
     );
-    const abortTimer = setTimeout(() => abortController.abort(), LAST_RESPONSES_TIMEOUT_MS);
+    // Nest waits for the remaining requests when it closes the server.
+    abortController.abort();
     await httpDrained;
-    clearTimeout(abortTimer);
   }
 
   // The consumers of queues stop in this hook too, and their jobs need locks until then.

@@ -28,7 +28,8 @@ interface ObservedClaim {
 export class TestingBackend extends MemoryBackend {
   override readonly name = 'testing';
   /** Simulates another replica. It owns the locks that `hold` acquires. */
-  private otherReplica: LockManager;
+  private readonly otherReplica: LockManager;
+  private readonly heldLocks: Lock[] = [];
   /** The application's claims, held or waiting, by claim id. */
   private readonly claims = new Map<string, ObservedClaim>();
 
@@ -53,8 +54,10 @@ export class TestingBackend extends MemoryBackend {
   async hold(key: string, options: Pick<AcquireOptions, 'mode'> = {}): Promise<Lock> {
     validateOptions(options, HOLD_OPTION_RULES);
     const lock = await this.otherReplica.tryAcquire(key, options);
-    if (lock !== null) return lock;
-    throw new Error(`hold(${quote(key)}) failed, because the key is already locked. Release that lock first.`);
+    if (lock === null)
+      throw new Error(`hold(${quote(key)}) failed, because the key is already locked. Release that lock first.`);
+    this.heldLocks.push(lock);
+    return lock;
   }
 
   /**
@@ -122,9 +125,7 @@ export class TestingBackend extends MemoryBackend {
 
   /** Releases the locks that were acquired with `hold`. Afterwards, another application can use the backend. */
   async close(): Promise<void> {
-    const { otherReplica } = this;
-    this.otherReplica = this.createOtherReplica();
-    await otherReplica.close();
+    await Promise.all(this.heldLocks.splice(0).map((lock) => lock.release()));
   }
 
   /** Creates a lock manager that uses the same queues, but whose claims are not recorded in `claims`. */
@@ -137,7 +138,7 @@ export class TestingBackend extends MemoryBackend {
       list: (options) => this.list(options),
       evict: (key, id) => this.evict(key, id),
     };
-    return new LockManager({ backend, drainMs: 0 }, this.dependencies);
+    return new LockManager({ backend }, this.dependencies);
   }
 
   /** Removes the reservation or the application's claims that hold the key, and returns the removed claims. */

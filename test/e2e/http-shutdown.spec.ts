@@ -1,12 +1,16 @@
 import { once } from 'node:events';
+import { readFileSync } from 'node:fs';
 import { createServer, type Server, type ServerResponse } from 'node:http';
 import { connect as connectHttp2, createServer as createHttp2Server, type Http2ServerResponse } from 'node:http2';
+import { createServer as createHttpsServer } from 'node:https';
 import { type AddressInfo, connect, type Server as NetServer, type Socket } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { connect as connectTls } from 'node:tls';
 import { beforeEach, expect, it, jest } from '@jest/globals';
 import { HttpDrainer } from '../../lib/shutdown/http-drainer.js';
 import { advanceSeconds, freezeTime, until } from '../support/apps.js';
+import { createCertificates } from '../support/certificates.js';
 
 // The shutdown polls with real timers, but reads its deadlines from the clock, which only the tests move.
 beforeEach(freezeTime);
@@ -39,7 +43,7 @@ it('keeps all idle connections for their next request, tells their clients to cl
     socket.write(REQUEST);
     await once(socket, 'data');
   }
-  const drained = drainer.drain(new AbortController().signal, 200_000);
+  const drained = drainer.drain(new AbortController().signal, { nextRequestMs: 200_000 });
   await until(() => !server.listening);
   for (const index of [0, 1]) {
     // This is longer than the shutdown would otherwise keep the connection. Then it gets real time to poll.
@@ -118,6 +122,19 @@ it('answers the requests on connections that the system has accepted, but the se
   await closed(server);
 });
 
+it('does not take a server with steady traffic for idle between two requests', async () => {
+  const server = createServer((_request, response) => response.end('answer'));
+  const drainer = new HttpDrainer(server);
+  const port = await listen(server);
+  const send = (): Promise<string> => text(connect(port, '127.0.0.1').end(LAST_REQUEST));
+  for (let count = 0; count < 10; count += 1) await send();
+  const answer = send();
+  await new Promise((resolve) => process.nextTick(resolve));
+  const drained = drainer.drain(new AbortController().signal, { freesIdlePort: true });
+  expect(await answer).toMatch(/answer$/);
+  await drained;
+});
+
 it('waits for a response that has not begun, but not for a stream or for a connection without a request', async () => {
   const waiting: ServerResponse[] = [];
   const server = createServer((request, response) => {
@@ -144,6 +161,22 @@ it('waits for a response that has not begun, but not for a stream or for a conne
   await Promise.all([left, silentClosed]);
   await stream.body!.cancel();
   await closed(server);
+});
+
+it('finds the open response of a TLS connection', async () => {
+  const certificates = createCertificates();
+  const [ca, cert, key] = [certificates.ca, certificates.cert, certificates.key].map((path) => readFileSync(path));
+  certificates.remove();
+  const server = createHttpsServer({ cert, key });
+  const drainer = new HttpDrainer(server);
+  const socket = connectTls({ host: '127.0.0.1', port: await listen(server), ca });
+  socket.write(REQUEST);
+  const [, response] = await once(server, 'request');
+  const drained = drainer.drain(new AbortController().signal);
+  await until(() => !server.listening);
+  response.end('answer');
+  expect(await readConnectionHeaders(socket)).toEqual(['close']);
+  await drained;
 });
 
 it('lets the streams of an HTTP/2 client end, and tells the client to open no more', async () => {

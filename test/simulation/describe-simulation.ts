@@ -8,6 +8,8 @@ import { RunStatistics } from './run-statistics.js';
 
 /** The gate always runs the seeds 1 to this number, so a failure comes from a change. */
 const LAST_SEED = 200;
+/** Only about one seed in forty has a cart that is retried. */
+const LAST_SEED_WITH_RESERVATIONS = 250;
 /** Seeds per test. Jest reports an unhandled rejection with the name of its test, and not with the seed. */
 const SEEDS_PER_TEST = 100;
 /** Other seeds that once broke a promise, because of a mistake in the product or in the simulation. */
@@ -22,7 +24,7 @@ const REGRESSION_SEEDS: Readonly<Record<string, readonly number[]>> = {
 export function describeSimulation(family: Family): void {
   describe(`simulation of ${family.name}`, () => {
     const total = new RunStatistics();
-    testSeeds(family, 1, LAST_SEED, total);
+    testSeeds(family, 1, family.reservations === undefined ? LAST_SEED : LAST_SEED_WITH_RESERVATIONS, total);
 
     it('keeps every promise for seeds that once broke one', async () => {
       for (const seed of REGRESSION_SEEDS[family.name] ?? [])

@@ -43,6 +43,8 @@ interface EventDetails {
   readonly woke: { readonly process: string; readonly now: number };
   /** A fault was injected. Without `process`, it happened to the store, and so to all processes. */
   readonly fault: { readonly fault: Fault; readonly process?: string };
+  /** The run has shutdowns and no faults, and all locks have this lease. */
+  readonly deploying: { readonly leaseMs: number };
   /** From here on, calls arrive and are answered. */
   readonly healed: object;
   /** From here on, no claim of a dead process is left in a queue either. */

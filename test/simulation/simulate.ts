@@ -12,7 +12,7 @@ import { LockObserver } from './world/lock-observer.js';
 /** Simulates a few processes, with callers and faults that the seed decides. Returns the history for the oracles. */
 export async function simulate(seed: number, family: Family): Promise<readonly Entry[]> {
   const run = new SimulationRun(seed, family);
-  await run.runChaosPhase();
+  await (family.hasDeployments ? run.runDeploymentPhase() : run.runChaosPhase());
   await run.runRecoveryPhase();
   await run.runCalmPhase();
   return run.history.entries;
@@ -54,7 +54,8 @@ class SimulationRun {
     const rng = (this.rng = new SeededRandom(seed));
     const { pace } = family;
     this.chaosMs = pace * rng.oneOf(100, 500, 2_000);
-    this.context = { simulation, rng, history: this.history, faultyUntil: this.chaosMs + pace * 1_000, pace };
+    const faultyUntil = family.hasDeployments ? 0 : this.chaosMs + pace * 1_000;
+    this.context = { simulation, rng, history: this.history, faultyUntil, pace };
     this.store = family.open(this.context);
     this.observer = new LockObserver(this.context);
     for (const name of ['one', 'two', 'three'].slice(0, rng.oneOf(1, 2, 3, 3))) this.start(name);
@@ -80,6 +81,17 @@ class SimulationRun {
     await this.waitUntilQuiet(SETTLE_TIMEOUT_MS);
     // The remaining processes may be idle while faults are still to come.
     await this.advance(Math.max(0, context.faultyUntil - simulation.time) + LEASES_END_MS);
+    this.recordLeftovers();
+  }
+
+  /** Runs callers without faults, while each process is replaced, and then its successor. */
+  async runDeploymentPhase(): Promise<void> {
+    const { rng, chaosMs } = this;
+    this.history.record('deploying', { leaseMs: Math.min(...this.family.leasesMs) });
+    this.call(4 + rng.below(16), chaosMs);
+    for (const process of [...this.processes]) void this.replace(process).then((successor) => this.replace(successor));
+    await this.waitUntilQuiet(SETTLE_TIMEOUT_MS * this.family.pace);
+    await this.advance(LEASES_END_MS);
     this.recordLeftovers();
   }
 
@@ -132,6 +144,22 @@ class SimulationRun {
   private async close({ name, locks }: Process): Promise<void> {
     this.history.record('closing', { process: name });
     await locks.close();
+  }
+
+  /** Shuts a process down as Nest does, and returns its successor. The process does not exit, so its bodies continue. */
+  private async replace(process: Process): Promise<Process> {
+    const { rng, chaosMs, family } = this;
+    const { name, machine, locks } = process;
+    this.open.set(`deployment of ${name}`, process);
+    await machine.after(rng.fraction() * chaosMs);
+    const successor = this.start(`${name} again`);
+    this.call(6, chaosMs);
+    await locks.drain();
+    // The server and the shutdown hooks of the application take this time.
+    await machine.after(family.pace * rng.oneOf(0, 100, 1_000));
+    await this.close(process);
+    this.open.delete(`deployment of ${name}`);
+    return successor;
   }
 
   /** Ends a process with all its callers. Another process takes its place. */

@@ -30,8 +30,8 @@ export async function expectExclusion(module: Type | DynamicModule, otherModule 
       expect(await other.get(LockService).tryAcquire('wallet:ann', { backendTimeoutMs: 120_000 })).toBeNull();
       await lock.release();
       await Promise.all([app, other].map((each) => each.get(LockService).run('wallet:ann', patient, () => undefined)));
-      // The application releases this lock before it closes its connections.
-      await other.get(LockService).acquire('wallet:ben', patient);
+      // The application waits for this release before it closes its connections.
+      void (await other.get(LockService).acquire('wallet:ben', patient)).release();
     }),
   );
 }

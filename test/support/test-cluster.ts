@@ -143,14 +143,14 @@ export function getRetainedState(locks: LockManager): RetainedState {
     timers: runtime.timers.heap.filter(({ callback }) => callback !== undefined).length,
     queues: queues.size,
     runs: lifecycle.calls.count,
-    unfinished: runtime.openClaims.count,
+    unfinished: runtime.pendingWrites.count,
   };
 }
 
 interface Internals {
   readonly runtime: {
     readonly timers: { readonly heap: readonly { readonly callback: unknown }[] };
-    readonly openClaims: { readonly count: number };
+    readonly pendingWrites: { readonly count: number };
   };
   readonly queues: ReadonlyMap<string, unknown>;
   readonly lifecycle: { readonly calls: { readonly count: number } };

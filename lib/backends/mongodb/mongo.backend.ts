@@ -11,12 +11,8 @@ import { MongoStore } from './mongo.store.js';
  * after five seconds without a request. It remembers the members of the replica set for its next connection.
  */
 export class MongoBackend extends CasBackend {
-  /** Whether the options have a `client` or a `connection`. */
-  readonly usesApplicationClient: boolean;
-
   /** @throws LockConfigError if an option is invalid. */
   constructor(options: MongoBackendOptions) {
     super({ store: () => new MongoStore(options), driftRatio: options?.driftRatio });
-    this.usesApplicationClient = options.url === undefined;
   }
 }

@@ -20,6 +20,14 @@ export interface SessionClock extends Clock {
   uptime(): number;
 }
 
+/** How a process stops using a session. */
+export interface CloseOptions {
+  /** Whether to close the driver and its connection synchronously, instead of gracefully. Default: false. */
+  readonly immediately?: boolean;
+  /** Whether the server is not told, so that the session and its nodes stay until it expires. Default: false. */
+  readonly keepsSession?: boolean;
+}
+
 /** A local proxy between the driver of one session and the ZooKeeper servers. See `ZooKeeperRelay`. */
 export interface Relay {
   /** The session timeout in milliseconds: first the requested value, and then the value that the server granted. */
@@ -54,10 +62,8 @@ export interface Relay {
   /**
    * Ends the session if a server is reachable, and closes the driver's connection. Resolves when the connection is
    * closed.
-   *
-   * @param immediately Whether to destroy the driver's connection instead of closing it gracefully.
    */
-  close(immediately: boolean): Promise<void>;
+  close(options: CloseOptions): Promise<void>;
 }
 
 /**

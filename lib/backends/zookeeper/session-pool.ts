@@ -79,11 +79,13 @@ export class SessionPool {
       session.end(new Error('the ZooKeeper session was no longer needed'));
   }
 
-  async close(): Promise<void> {
+  /** @param holdsKey Returns whether a session has a held claim. Such a session is left to expire on the server. */
+  async close(holdsKey: (session: ZooKeeperSession) => boolean): Promise<void> {
     const reason = (this.closeReason = createBackendClosedError('zookeeper'));
     this.idleTimer?.cancel();
     await this.pendingOpen?.catch(() => undefined);
-    await Promise.all([...this.sessions].map((session) => session.close(reason)));
+    for (const session of this.sessions) session.end(reason, { keepsSession: holdsKey(session) });
+    await Promise.all([...this.sessions].map(({ ended }) => ended));
   }
 
   private get isIdle(): boolean {

@@ -7,11 +7,13 @@ import type {
 } from '../../core/contract/lock-backend.interface.js';
 import { countHolders } from '../../core/contract/lock-mode.js';
 import { LockLostError } from '../../errors/lock-lost.error.js';
+import type { Clock } from '../../utils/clock.js';
 import { formatClaimPrefix, encodeNodeName } from './node-names.js';
 import type { QueueReaper } from './queue-reaper.js';
 import type { SessionPool } from './session-pool.js';
 import { selectWatchTargets } from './watch-targets.js';
 import { type NodeSpec, ZooKeeperNode } from './zookeeper-node.js';
+import type { ZooKeeperSession } from './zookeeper-session.js';
 
 /** How often a waiting claim polls the queue if its session has no capacity for more watches. */
 const POLL_INTERVAL_MS = 250;
@@ -20,6 +22,7 @@ const POLL_INTERVAL_MS = 250;
 export interface ZooKeeperContext {
   /** The path of the parent node of all queues. */
   readonly root: string;
+  readonly clock: Clock;
   readonly sessions: SessionPool;
   readonly queueReaper: QueueReaper;
   /** The claims of this backend that may have a node in a queue, by `NodeSpec.pathPrefix`. */
@@ -40,7 +43,7 @@ export class ZooKeeperClaim implements BackendClaim {
    * Whether another client has deleted the claim's node. If so, the claim creates no new node until it is withdrawn.
    */
   private isEvicted = false;
-  /** Whether the last attempt was granted. */
+  /** Whether the last attempt was granted, and no withdrawal has followed. */
   private isHeld = false;
   /** Resolves when the most recent call of `attempt`, `renew` or `withdraw` has finished. */
   private lastCall: Promise<unknown> = Promise.resolve();
@@ -96,8 +99,8 @@ export class ZooKeeperClaim implements BackendClaim {
       if (node?.path === undefined || !this.isHeld) return 'lost';
       const { path, session } = node;
       // If `leaseMs` differs from `this.request.leaseMs`, the claim should expire after `leaseMs`. A node lives as long
-      // as its session, so a timer has to withdraw the claim instead.
-      if (leaseMs !== this.request.leaseMs) session.retainFor(leaseMs, this.withdrawInBackground);
+      // as its session, which another lock manager may keep open, so a timer has to withdraw the claim.
+      if (leaseMs !== this.request.leaseMs) this.context.clock.setTimeout(this.withdrawInBackground, leaseMs).unref();
       await session.confirm();
       // The first renewal sets a watch on the claim's node. The holder is then notified of an eviction immediately, and
       // later renewals need not read the node. The watch is not set at the grant, because that would cost too much for
@@ -113,7 +116,8 @@ export class ZooKeeperClaim implements BackendClaim {
   withdraw(): Promise<WithdrawResult> {
     return this.runSerially(async () => {
       const { node, context } = this;
-      // If the backend is closed, the claim counts as withdrawn, because ending the session deletes the claim's node.
+      this.isHeld = false;
+      // If the backend is closed, the claim counts as withdrawn, because its node is deleted with the session.
       const isBackendClosed = (): boolean => context.sessions.closeReason !== undefined;
       // Only another client can have deleted a node that this claim has created in a session that is still alive.
       const hadNode = this.isEvicted || this.getLiveNode()?.path !== undefined;
@@ -132,6 +136,10 @@ export class ZooKeeperClaim implements BackendClaim {
   watch(notify: () => void): () => void {
     this.notify = notify;
     return () => (this.notify = undefined);
+  }
+
+  isHeldIn(session: ZooKeeperSession): boolean {
+    return this.isHeld && !this.isEvicted && this.node?.session === session;
   }
 
   private readonly onWatchTriggered = (): void => this.notify?.();

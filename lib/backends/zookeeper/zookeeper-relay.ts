@@ -9,6 +9,7 @@ import type { Timer } from '../../utils/timer-heap.js';
 import { waitWithTimeout } from '../../utils/wait-with-timeout.js';
 import { MessageReader } from './message-reader.js';
 import {
+  type CloseOptions,
   CONNECT_TIMEOUT_RATIO,
   MAX_IDLE_RATIO,
   type Relay,
@@ -98,7 +99,8 @@ export class ZooKeeperRelay implements Relay {
   }
 
   async open(): Promise<string> {
-    await once(this.listener.listen(0, '127.0.0.1'), 'listening');
+    // Without `exclusive`, the workers of a cluster share one port, and a driver reaches the relay of another worker.
+    await once(this.listener.listen({ port: 0, host: '127.0.0.1', exclusive: true }), 'listening');
     this.listener.unref();
     const { port } = this.listener.address() as AddressInfo;
     return `127.0.0.1:${port}`;
@@ -117,7 +119,7 @@ export class ZooKeeperRelay implements Relay {
    * Ends the session on behalf of the driver, because the driver's `close` blocks the event loop until the server
    * responds.
    */
-  async close(immediately: boolean): Promise<void> {
+  async close({ immediately = false, keepsSession = false }: CloseOptions): Promise<void> {
     this.isClosed = true;
     this.listener.close();
     this.rejectPendingRequests();
@@ -125,7 +127,8 @@ export class ZooKeeperRelay implements Relay {
     const closeEvents = [driverSocket, serverSocket].map(
       (socket) => socket && !socket.destroyed && once(socket, 'close'),
     );
-    if (serverSocket?.writable === true) serverSocket.write(CLOSE_SESSION_REQUEST);
+    if (keepsSession) serverSocket?.destroy();
+    else if (serverSocket?.writable === true) serverSocket.write(CLOSE_SESSION_REQUEST);
     if (immediately) driverSocket?.destroy();
     else driverSocket?.end();
     await waitWithTimeout(this.timeouts, CLOSE_TIMEOUT_MS, Promise.allSettled(closeEvents));

@@ -1,7 +1,7 @@
 import type { TimerHandle } from '../../utils/clock.js';
 import { waitWithTimeout } from '../../utils/wait-with-timeout.js';
 import { type RequestPriority, RequestWindow } from './request-window.js';
-import { MAX_IDLE_RATIO, type Relay, type SessionDependencies } from './session-dependencies.js';
+import { type CloseOptions, MAX_IDLE_RATIO, type Relay, type SessionDependencies } from './session-dependencies.js';
 import { HEARTBEATS_PER_TIMEOUT, SessionLease } from './session-lease.js';
 import { SessionWatches } from './session-watches.js';
 import { ZooKeeperClient } from './zookeeper-client.js';
@@ -20,7 +20,7 @@ const NO_CONNECTION = 'no connection to ZooKeeper';
  * | ------------ | ---------------------------------------------------------- | --------------------- |
  * | connecting   | the session is opened, or loses its connection             | wait for a connection |
  * | connected    | a server accepts the handshake                             | are sent              |
- * | closing      | a claim is retained at `close`, or the driver is silent    | are rejected          |
+ * | closing      | the driver is silent                                       | are rejected          |
  * | ended        | the session expires, is closed, or is no longer needed     | are rejected          |
  *
  * The driver keeps the session alive, but does not report whether its pings succeed, and reports an expired session
@@ -43,8 +43,6 @@ export class ZooKeeperSession {
   /** The error with which new requests are rejected. Set when the session is closing or has ended. */
   private closeReason: Error | undefined;
   private hasEnded = false;
-  /** The monotonic time until which a claim must stay in its queue, even if the backend is closed. */
-  private retainedUntil = -Infinity;
   private heartbeatTimer: TimerHandle | undefined;
   /**
    * The monotonic time at which `checkAlive` was last called or the session last connected. If that was long ago, the
@@ -214,47 +212,16 @@ export class ZooKeeperSession {
     return this.watches.isSet(path) || this.requestThroughRelay((relay) => relay.exists(path));
   }
 
-  /**
-   * Runs the callback after `ms` milliseconds. If `close` is called earlier, a connected session stays alive until the
-   * callback is due, but for no longer than `leaseMs` after `close`.
-   */
-  retainFor(ms: number, callback: () => void): void {
-    const { clock } = this.dependencies;
-    this.retainedUntil = Math.max(this.retainedUntil, clock.now() + ms);
-    clock.setTimeout(callback, ms).unref();
-  }
-
-  /**
-   * Rejects new requests, and ends the session. If the session is connected and a claim is retained (see `retainFor`),
-   * this method returns immediately, and the session ends when the retention is over, or after `leaseMs` at the latest.
-   * The connection keeps the process alive until then.
-   */
-  async close(reason: Error): Promise<void> {
-    const { clock } = this.dependencies;
-    const retainedMs = Math.min(this.retainedUntil - clock.now(), this.leaseMs);
-    if (this.hasConnection && retainedMs > 0) {
-      this.closeReason = reason;
-      clock.setTimeout(() => this.end(reason), retainedMs);
-    } else {
-      this.end(reason);
-      await this.ended;
-    }
-  }
-
-  /**
-   * Ends the session, rejects its requests and triggers its watches.
-   *
-   * @param options.immediately Whether to close the driver synchronously, instead of after the relay has closed.
-   */
-  end(reason: Error, { immediately = false } = {}): void {
+  /** Ends the session in this process, rejects its requests and triggers its watches. */
+  end(reason: Error, options: CloseOptions = {}): void {
     if (this.hasEnded) return;
     this.hasEnded = true;
     this.closeReason = reason;
     this.hasConnection = false;
     this.heartbeatTimer?.cancel();
     this.client.rejectAll(reason);
-    const relayClosed = this.relay.close(immediately);
-    if (immediately) this.client.close();
+    const relayClosed = this.relay.close(options);
+    if (options.immediately) this.client.close();
     void relayClosed.then(() => {
       this.client.close();
       this.resolveEnded();

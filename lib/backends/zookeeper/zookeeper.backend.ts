@@ -62,7 +62,7 @@ export class ZooKeeperBackend implements LockBackend {
     this.createContext = () => {
       const sessions = new SessionPool(settings, resolvedDependencies, () => queueReaper.flush());
       const queueReaper: QueueReaper = new QueueReaper(sessions, resolvedDependencies);
-      return { root: settings.root, sessions, queueReaper, claims: new Map() };
+      return { root: settings.root, clock: resolvedDependencies.clock, sessions, queueReaper, claims: new Map() };
     };
     this.context = this.createContext();
     this.records = new ZooKeeperRecords(settings.root, () => this.context.sessions, resolvedDependencies.clock);
@@ -125,9 +125,9 @@ export class ZooKeeperBackend implements LockBackend {
   async close(): Promise<void> {
     this.isClosed = true;
     // Read the context before the first `await`, because `reopen` may replace it meanwhile.
-    const { queueReaper, sessions } = this.context;
+    const { claims, queueReaper, sessions } = this.context;
     await queueReaper.close();
-    await sessions.close();
+    await sessions.close((session) => [...claims.values()].some((claim) => claim.isHeldIn(session)));
   }
 
   reopen(): void {

@@ -53,6 +53,7 @@ export interface LockRequest extends Resolved<Omit<RunOptions, 'mode' | 'signal'
 /** Marks the options with which `runAsLeader` calls `run`. */
 export const IS_LEADER = Symbol('isLeader');
 
+export const DEFAULT_WAIT_MS = 20_000;
 const MIN_LEASE_MS = 100;
 /** About 24 days, which is the longest duration that all timers and stores can represent exactly. */
 const MAX_LEASE_MS = 2 ** 31 - 1;
@@ -111,7 +112,8 @@ export const MANAGER_OPTION_RULES: Record<keyof LockManagerOptions, OptionRule> 
  */
 export function resolveManagerOptions(options: LockManagerOptions): ResolvedManagerOptions {
   validateOptions(options, MANAGER_OPTION_RULES);
-  const { leaseMs = 10_000, waitMs = 20_000, drainMs = 10_000, maxLocalHandOffs = 16, maxWaiters = 10_000 } = options;
+  const { leaseMs = 10_000, waitMs = DEFAULT_WAIT_MS, drainMs = 10_000 } = options;
+  const { maxLocalHandOffs = 16, maxWaiters = 10_000 } = options;
   const { application, diagnostics = true, transactions, name = 'default' } = options;
   const encodeProcessInfo = diagnostics ? createProcessInfoEncoder(application) : () => undefined;
   return { leaseMs, waitMs, maxLocalHandOffs, maxWaiters, drainMs, encodeProcessInfo, transactions, name };

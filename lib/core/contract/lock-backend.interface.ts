@@ -57,12 +57,6 @@ export interface LockBackend {
    */
   readonly maxConcurrentAttempts?: number;
 
-  /**
-   * Whether the backend sends its requests through a client that the application closes. A shutdown then releases the
-   * locks of `acquire` before the `onApplicationShutdown` hooks, and not after them. Default: false.
-   */
-  readonly usesApplicationClient?: boolean;
-
   /** The records of the backend. All processes that share its locks also share its records. */
   readonly records: RecordStore;
 
@@ -110,7 +104,8 @@ export interface LockBackend {
 
   /**
    * Closes the resources that the backend opened. The last lock manager that uses the backend calls this method, after
-   * the last claim was withdrawn or abandoned.
+   * the last claim was withdrawn or abandoned. A held claim that was not withdrawn must stay in its queue until its
+   * lease ends, because its code may still be running.
    */
   close?(): Promise<void>;
 
@@ -224,7 +219,7 @@ export interface BackendClaim {
    * that the queue lists as a waiter, as it may after a failover. A rejection means that the outcome is unknown.
    *
    * @param leaseMs The duration of the lease from now on. It equals `ClaimRequest.leaseMs`, with one exception: during
-   * a shutdown, the last renewal may use another duration to keep the key locked for `minHoldMs`.
+   * a shutdown, the last renewal names the time after which the claim is to expire, because no withdrawal follows.
    */
   renew(leaseMs: number): MaybePromise<RenewResult>;
 

@@ -13,6 +13,7 @@ import type { LockHandle } from './lock-handle.js';
  */
 export async function acquireInOrder(
   runtime: Runtime,
+  lifecycle: { onClose(listener: () => void): () => void },
   keys: readonly string[],
   request: LockRequest,
   acquireOne: (key: string, request: LockRequest) => Promise<LockHandle>,
@@ -20,7 +21,8 @@ export async function acquireInOrder(
   const { clock } = runtime;
   const startedAt = clock.now();
   const locks: LockHandle[] = [];
-  const listenerRemovers: (() => void)[] = [];
+  // The close would leave these locks to expire, although no code runs under them yet.
+  const listenerRemovers = [lifecycle.onClose(() => locks.forEach((lock) => void lock.release()))];
   try {
     for (const key of keys) {
       const waitMs = Math.max(0, request.waitMs - (clock.now() - startedAt));

@@ -231,16 +231,16 @@ export abstract class Claim implements BackendCall<ClaimStatus> {
   /**
    * Reports a held claim as lost, and withdraws it.
    *
-   * @param keepLockedMs If above 0, the claim is not withdrawn. It is renewed for `keepLockedMs`, and then expires by
-   * itself. A shutdown uses this parameter to honor `minHoldMs`, because the process cannot send a withdrawal later.
-   * Exception: a claim with an infinite lease is always withdrawn.
+   * @param keepLockedUntil If this monotonic time is in the future, the claim is not withdrawn, but expires at that
+   * time. A shutdown uses this parameter for running code and for `minHoldMs`, because the process cannot send a
+   * withdrawal later. Exception: a claim with an infinite lease is always withdrawn.
    */
-  markLost(reason: LossReason, keepLockedMs = 0): void {
+  markLost(reason: LossReason, keepLockedUntil?: number): void {
     if (this.state !== 'held') return;
     this.startReleasing();
     this.listener.onLost(this, reason);
     // Even a lost claim is withdrawn, because the backend may still count it as held, or remember its eviction.
-    this.withdraw(undefined, keepLockedMs);
+    this.withdraw(undefined, keepLockedUntil);
     this.listener.onWithdrawalStartedAfterLoss();
   }
 
@@ -370,6 +370,7 @@ export abstract class Claim implements BackendCall<ClaimStatus> {
   /** Enters the state `releasing`, and stops renewals, attempts and notifications. */
   private startReleasing(): void {
     this.transition('releasing');
+    this.runtime.pendingWrites.add();
     this.lease.stop();
     if (this.nextAttemptTimer !== undefined) this.runtime.timers.cancel(this.nextAttemptTimer);
     this.stopWatching?.();
@@ -377,6 +378,7 @@ export abstract class Claim implements BackendCall<ClaimStatus> {
 
   private close(): void {
     this.transition('closed');
+    this.runtime.pendingWrites.done();
     this.listener.onClosed();
   }
 
@@ -396,20 +398,20 @@ export abstract class Claim implements BackendCall<ClaimStatus> {
    * background until it succeeds, the backend reports a permanent error, the claim has certainly expired, or the lock
    * manager is closed.
    *
-   * @param keepLockedMs If above 0, a claim with a finite lease is renewed for this time instead, and then expires.
+   * @param keepLockedUntil See `markLost`. A last renewal then takes the place of the withdrawal.
    */
-  private withdraw(onReleased?: ReleaseCallback, keepLockedMs = 0): void {
+  private withdraw(onReleased?: ReleaseCallback, keepLockedUntil = -Infinity): void {
     const { backendClaim, lease, runtime, spec, timeoutMs } = this;
     const { clock, events, timers } = runtime;
     const startedAt = clock.now();
     // A claim with an infinite lease never expires, so it must always be withdrawn.
-    const shouldExpire = keepLockedMs > 0 && lease.durationMs !== Infinity;
+    const shouldExpire = keepLockedUntil > startedAt && lease.durationMs !== Infinity;
     let failures = 0;
     // No caller waits for a retry, so only the first request keeps the process alive.
     const sendWithdrawal = (): void =>
       runtime.runDetached(() => callWithTimeout(runtime, withdrawal, timeoutMs, failures === 0));
     const withdrawal: BackendCall<WithdrawResult | RenewResult> = {
-      send: () => (shouldExpire ? backendClaim.renew(keepLockedMs) : backendClaim.withdraw()),
+      send: () => (shouldExpire ? backendClaim.renew(keepLockedUntil - startedAt) : backendClaim.withdraw()),
       onSuccess: (result) => {
         runtime.recordResponse();
         this.close();
@@ -422,7 +424,9 @@ export abstract class Claim implements BackendCall<ClaimStatus> {
         if (events.hasListeners) events.emit({ type: 'release-failed', error, ...this.eventFields });
         failures += 1;
         const hasExpired = clock.now() - startedAt >= WITHDRAWAL_RETRY_LEASE_FACTOR * spec.leaseMs;
-        if (isLockError(error) || hasExpired || runtime.stage === 'closed') this.close();
+        // A last renewal that does not prolong the lease is not worth delaying the shutdown.
+        const isOptional = shouldExpire && keepLockedUntil <= lease.expiresAt;
+        if (isLockError(error) || hasExpired || isOptional || runtime.stage === 'closed') this.close();
         else {
           const delayMs = getRetryDelayMs(runtime, Math.min(failures, MAX_WITHDRAWAL_BACKOFF_STEPS));
           timers.set(clock.now() + delayMs, false, sendWithdrawal);

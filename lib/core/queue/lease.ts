@@ -82,6 +82,11 @@ export class Lease {
     return this.grantedMs;
   }
 
+  /** The monotonic time at which the lease expires without a further renewal, if the one in flight succeeds. */
+  get expiresAt(): number {
+    return this.isRenewing ? getLeaseDeadline(readClocks(this.runtime.clock), this.grantedMs) : this.deadline;
+  }
+
   get isRenewing(): boolean {
     return this.renewalInFlight !== undefined;
   }

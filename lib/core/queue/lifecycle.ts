@@ -3,8 +3,10 @@ import type { Timer } from '../../utils/timer-heap.js';
 import type { TransientMap } from '../../utils/transient-map.js';
 import { WaitGroup } from '../../utils/wait-group.js';
 import { waitWithTimeout } from '../../utils/wait-with-timeout.js';
+import { DEFAULT_WAIT_MS, type LockRequest, type ResolvedManagerOptions } from '../api/options.js';
 import type { LockBackend } from '../contract/lock-backend.interface.js';
 import type { Runtime } from '../runtime/runtime.js';
+import type { LocalWaiter } from './local-claim.js';
 import type { LocalQueue } from './local-queue.js';
 
 // The next two timeouts are chosen so that an application whose backend is down closes within 5 s, which is the default
@@ -18,8 +20,6 @@ const CLEANUP_TIMEOUT_MS = 2_500;
  * still be unread in a socket.
  */
 const BLOCKED_THRESHOLD_MS = 50;
-/** How often a shutdown looks for overdue calls when `drainMs` is over. */
-const OVERDUE_CHECK_INTERVAL_MS = 100;
 
 /**
  * The number of open lock managers that use each backend. The last one closes the backend, so 0 means that the backend
@@ -27,7 +27,28 @@ const OVERDUE_CHECK_INTERVAL_MS = 100;
  */
 const backendUseCounts = new WeakMap<LockBackend, number>();
 
-/** Shuts a lock manager down, by advancing its runtime through the stages that are listed in `runtime.ts`. */
+/** Is told what a shutdown does with the locks that are still held. */
+export interface ShutdownListener {
+  /** `drainMs` is over, and callers still hold these keys. */
+  onOverdue(keys: readonly string[]): void;
+  /** The remaining locks are lost. The backend stays open for the writes in `Runtime.pendingWrites`. */
+  onLocksAbandoned(): void;
+}
+
+/**
+ * Shuts a lock manager down. No state hands on the key of code that may still be running (docs/adr/0058). The state is
+ * `Runtime.stage`:
+ *
+ * | State    | Entered when                     | A held lock                    | A waiter                          |
+ * | -------- | -------------------------------- | ------------------------------ | --------------------------------- |
+ * | open     | the lock manager is created      | is renewed                     | is served                         |
+ * | draining | `drain` or `close` is called     | is renewed; leaders stop       | is served, in the usual order     |
+ * | overdue  | `drainMs` is over                | is renewed                     | is served; all waits are limited  |
+ * | drained  | `close` has waited for the calls | is lost, and left to expire    | is rejected                       |
+ * | closed   | the last requests have ended     | (no request is retried)        | is rejected                       |
+ *
+ * While draining or overdue, waiters are also rejected if the backend does not respond and no body is running.
+ */
 export class Lifecycle {
   /** Counts the bodies that are running, whether or not they still hold their locks. */
   readonly runningBodies = new WaitGroup();
@@ -38,17 +59,17 @@ export class Lifecycle {
   private latestCalls = new WaitGroup();
   /** The listeners of `onWaitersRejected`, with the times at which they were added. */
   private readonly rejectionListeners = new Map<() => void, number>();
+  private listener: ShutdownListener | undefined;
   private drainPromise: Promise<void> | undefined;
   private closePromise: Promise<void> | undefined;
   private drainTimer: Timer | undefined;
   private probeTimer: Timer | undefined;
-  private drainStartedAt = Infinity;
   private drainDeadline = Infinity;
   private cleanupTimeoutMs = CLEANUP_TIMEOUT_MS;
 
   constructor(
     private readonly runtime: Runtime,
-    private readonly drainMs: number,
+    private readonly options: Pick<ResolvedManagerOptions, 'drainMs' | 'waitMs'>,
     private readonly queues: TransientMap<string, LocalQueue>,
   ) {
     addUse(runtime.backend);
@@ -64,6 +85,21 @@ export class Lifecycle {
     return stage === 'drained' || stage === 'closed';
   }
 
+  setListener(listener: ShutdownListener): void {
+    this.listener = listener;
+  }
+
+  /**
+   * Returns whether a caller with `waitMs: Infinity` has to give up, so that it cannot block the shutdown forever. Its
+   * time counts from the end of `drainMs`, or from its own start if that is later. The time is never short, because a
+   * consumer would then fail its whole backlog, one job after the other.
+   */
+  isEndlessWaitOver(request: LockRequest, startedAt: number): boolean {
+    const { waitMs } = this.options;
+    const limitMs = waitMs === Infinity ? DEFAULT_WAIT_MS : Math.max(waitMs, DEFAULT_WAIT_MS);
+    return request.waitMs === Infinity && this.runtime.clock.now() >= Math.max(startedAt, this.drainDeadline) + limitMs;
+  }
+
   /**
    * Calls `listener` when the shutdown rejects a waiter that begins now, so that calls outside the local queues can
    * fail too. Returns a function that removes the listener.
@@ -71,6 +107,11 @@ export class Lifecycle {
   onWaitersRejected(listener: () => void): () => void {
     this.rejectionListeners.set(listener, this.runtime.clock.now());
     return () => void this.rejectionListeners.delete(listener);
+  }
+
+  /** Calls `listener` at the close, just before the locks are lost. Returns a function that removes the listener. */
+  onClose(listener: () => void): () => void {
+    return this.onWaitersRejected(() => this.isClosed && listener());
   }
 
   /** See `LockManagerInternals.drain`. */
@@ -83,18 +124,16 @@ export class Lifecycle {
   async waitForRunningCalls(): Promise<void> {
     await this.drain();
     await this.waitForCalls(this.takeRunningCalls());
-    if (this.runtime.stage === 'draining' && this.probeTimer === undefined) this.watchBackend();
+    if (!this.isClosed) this.startWatchingWaiters();
   }
 
   /** See `LockManagerInternals.waitForWrites`. */
   async waitForWrites(): Promise<void> {
-    const { backend, clock, openClaims, pendingWrites, timers } = this.runtime;
+    const { clock, pendingWrites, timers } = this.runtime;
     const startedAt = clock.now();
-    if (backend.usesApplicationClient) this.revokeLocks(this.drainStartedAt);
-    const writes = Promise.all([pendingWrites.wait(), backend.usesApplicationClient && openClaims.wait()]);
-    // The application closes its client next, so there is no use in saving time for the close.
-    const timeoutMs = backend.usesApplicationClient ? this.cleanupTimeoutMs : this.cleanupTimeoutMs / 2;
-    await waitWithTimeout(timers, timeoutMs, writes);
+    const timeoutMs = this.cleanupTimeoutMs / 2;
+    for (const { holders } of this.queues.values()) holders.abandonReleased();
+    await waitWithTimeout(timers, timeoutMs, pendingWrites.wait());
     this.cleanupTimeoutMs -= Math.min(clock.now() - startedAt, timeoutMs);
   }
 
@@ -110,12 +149,11 @@ export class Lifecycle {
    */
   private async drainInFlightCalls(otherWork: Promise<unknown> | undefined, acceptMs: number): Promise<void> {
     const { clock, timers } = this.runtime;
-    const timeoutMs = acceptMs + this.drainMs;
-    this.drainStartedAt = clock.now();
-    this.drainDeadline = this.drainStartedAt + timeoutMs;
+    const timeoutMs = acceptMs + this.options.drainMs;
+    this.drainDeadline = clock.now() + timeoutMs;
     // Shorten the cleanup by `acceptMs`, so that `acceptMs` does not make the whole shutdown longer.
     this.cleanupTimeoutMs = Math.max(PROBE_TIMEOUT_MS, CLEANUP_TIMEOUT_MS - acceptMs);
-    this.drainTimer = timers.set(this.drainDeadline, false, () => this.endOverdueCalls());
+    this.drainTimer = timers.set(this.drainDeadline, false, () => this.becomeOverdue());
     const runningCalls = this.takeRunningCalls();
     this.runtime.advanceTo('draining');
     const work = Promise.allSettled([this.waitForCalls(runningCalls), otherWork]);
@@ -129,16 +167,11 @@ export class Lifecycle {
     return [...this.earlierCalls];
   }
 
-  /**
-   * Runs from the drain deadline until the close. A consumer starts jobs until its own shutdown hook stops it, so each
-   * call has `drainMs` from its own start.
-   */
-  private endOverdueCalls(): void {
-    const { clock, timers } = this.runtime;
-    const now = clock.now();
-    this.drainTimer = timers.set(now + OVERDUE_CHECK_INTERVAL_MS, false, () => this.endOverdueCalls());
-    this.rejectWaiters(now - this.drainMs);
-    this.revokeLocks(now - this.drainMs);
+  private becomeOverdue(): void {
+    this.runtime.advanceTo('overdue');
+    this.startWatchingWaiters();
+    const keys = this.queues.values().flatMap(({ holders, key }) => (holders.isInUse ? key : []));
+    if (keys.length > 0) this.listener?.onOverdue(keys);
   }
 
   /**
@@ -160,16 +193,23 @@ export class Lifecycle {
     }
   }
 
+  private startWatchingWaiters(): void {
+    const { clock, timers } = this.runtime;
+    this.probeTimer ??= timers.set(clock.now() + PROBE_TIMEOUT_MS, false, () => this.watchWaiters());
+  }
+
   /**
-   * Keeps probing until the close, so that a consumer's shutdown hook does not wait long for a backend that is down.
+   * Runs until the close, so that a request or a consumer's shutdown hook waits neither long for a backend that is
+   * down, nor forever for a busy key.
    */
-  private watchBackend(): void {
+  private watchWaiters(): void {
     const { clock, timers } = this.runtime;
     const probedAt = clock.now();
     const isStuck = this.probeBackend(PROBE_TIMEOUT_MS);
     this.probeTimer = timers.set(probedAt + PROBE_TIMEOUT_MS, false, () => {
       if (isStuck()) this.rejectWaiters(probedAt);
-      this.watchBackend();
+      this.rejectQueuedWaiters(({ request, startedAt }) => this.isEndlessWaitOver(request, startedAt));
+      this.watchWaiters();
     });
   }
 
@@ -186,16 +226,13 @@ export class Lifecycle {
 
   /** Rejects the callers that began to wait at or before this time. */
   private rejectWaiters(latestStart: number): void {
-    for (const queue of this.queues.values()) {
-      const waiters = queue.getWaiters().filter(({ startedAt }) => startedAt <= latestStart);
-      queue.rejectAll(() => createClosedError(queue.key), waiters);
-    }
+    this.rejectQueuedWaiters(({ startedAt }) => startedAt <= latestStart);
     for (const [listener, startedAt] of this.rejectionListeners) if (startedAt <= latestStart) listener();
   }
 
-  /** Revokes the locks that were requested at or before this time. */
-  private revokeLocks(latestStart: number): void {
-    for (const { holders } of this.queues.values()) holders.revokeForShutdown(latestStart);
+  private rejectQueuedWaiters(shouldReject: (waiter: LocalWaiter) => boolean): void {
+    for (const queue of this.queues.values())
+      queue.rejectAll(() => createClosedError(queue.key), queue.getWaiters().filter(shouldReject));
   }
 
   /**
@@ -209,11 +246,13 @@ export class Lifecycle {
     runtime.timers.cancel(this.drainTimer);
     runtime.timers.cancel(this.probeTimer);
     runtime.advanceTo('drained');
+    // All calls and locks end in one step. Otherwise a rejection or an abort could end a body, and so release its key,
+    // although a part of its work is still running.
     this.rejectWaiters(Infinity);
-    this.revokeLocks(Infinity);
+    for (const { holders } of this.queues.values()) holders.abandon();
+    this.listener?.onLocksAbandoned();
     const cleanupDeadline = runtime.clock.now() + this.cleanupTimeoutMs;
-    const pendingWork = Promise.all([runtime.openClaims.wait(), runtime.pendingWrites.wait()]);
-    await waitWithTimeout(runtime.timers, this.cleanupTimeoutMs, pendingWork);
+    await waitWithTimeout(runtime.timers, this.cleanupTimeoutMs, runtime.pendingWrites.wait());
     runtime.advanceTo('closed');
     this.lifetime.done();
     try {

@@ -36,6 +36,11 @@ export class LocalHolders implements LockReleaser<LocalClaim> {
     private readonly waiters: WaiterSource,
   ) {}
 
+  /** Whether a caller holds the key, and has not released it. */
+  get isInUse(): boolean {
+    return [...this.claims].some(({ locks }) => [...locks].some(({ hasEnded }) => !hasEnded));
+  }
+
   /** Returns whether the waiter is blocked by a body in this process that has lost its lock but is still running. */
   isBlockedByLostLock({ maxHolders }: LocalWaiter): boolean {
     return !this.claims.canAdmit(maxHolders) && [...this.claims].some(({ isHeld }) => !isHeld);
@@ -59,17 +64,22 @@ export class LocalHolders implements LockReleaser<LocalClaim> {
   }
 
   /**
-   * Revokes the claims for a shutdown, unless one of their locks was requested after `latestStart`. A key stays locked
-   * in the backend until its `minHoldMs` is over.
+   * Marks all locks as lost, because the lock manager closes. The code of a caller that has not released its lock may
+   * still be running, so the key stays locked for the rest of its lease. It also stays locked for `minHoldMs`.
    */
-  revokeForShutdown(latestStart: number): void {
+  abandon(): void {
     const now = this.runtime.clock.now();
     for (const claim of [...this.claims]) {
-      if ([...claim.locks].some(({ acquiredAt, waitedMs }) => acquiredAt - waitedMs > latestStart)) continue;
       let keepLockedUntil = now;
-      for (const { minHoldUntil } of claim.locks) keepLockedUntil = Math.max(keepLockedUntil, minHoldUntil);
-      claim.markLost('closed', keepLockedUntil - now);
+      for (const { hasEnded, minHoldUntil } of claim.locks)
+        keepLockedUntil = Math.max(keepLockedUntil, minHoldUntil, hasEnded ? now : claim.lease.expiresAt);
+      claim.markLost('closed', keepLockedUntil);
     }
+  }
+
+  /** Lets a key that only `minHoldMs` keeps locked expire at the right time without a further request. */
+  abandonReleased(): void {
+    if (!this.isInUse && [...this.claims].every(({ lease }) => lease.durationMs !== Infinity)) this.abandon();
   }
 
   /** Marks the locks of a lost claim as lost. */

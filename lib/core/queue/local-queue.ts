@@ -182,7 +182,6 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
 
   onClosed(): void {
     this.openClaimCount -= 1;
-    this.runtime.openClaims.done();
     this.dispatch();
   }
 
@@ -266,7 +265,6 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
       return;
     }
     this.openClaimCount += 1;
-    runtime.openClaims.add();
     this.assign(claim, waiter);
     claim.attempt();
   }
@@ -468,9 +466,7 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
     if (claim.maxHolders > 1 || !hasSameModeAndLease(claim.spec, request)) return false;
     // The claim of a run is in front of a reservation, which must keep all other callers out.
     if (claim.spec.reservationSequence !== undefined) return false;
-    if (claim.handOffCount >= this.options.maxLocalHandOffs) return false;
-    // A shutdown ignores the window, because the waiters of this process have little time left.
-    return this.runtime.stage === 'draining' || this.isInHandOffWindow(claim);
+    return claim.handOffCount < this.options.maxLocalHandOffs && this.isInHandOffWindow(claim);
   }
 
   private isInHandOffWindow({ grantedAt }: LocalClaim): boolean {

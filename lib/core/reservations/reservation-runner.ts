@@ -11,7 +11,7 @@ import type { LockRequest } from '../api/options.js';
 import type { ReservationRunOptions, ReservationTargets } from '../api/reservation.interface.js';
 import { lockContextStorage } from '../handles/lock-context.js';
 import type { LockHandle } from '../handles/lock-handle.js';
-import type { Lifecycle } from '../queue/lifecycle.js';
+import { createClosedError, type Lifecycle } from '../queue/lifecycle.js';
 import type { Runtime } from '../runtime/runtime.js';
 import { ReservationCall } from './reservation-call.js';
 import { isTarget } from './reservation-entry.js';
@@ -101,7 +101,10 @@ export class ReservationRunner {
       return await retry(runtime, () => this.steps.acquire(keys, { ...request, waitMs: getLeftMs() }, adapt), {
         shouldRetry: (error) => getRefused(error).length > 0 && getLeftMs() > 0,
         getDelayMs: (failures) => Math.min(getLeftMs(), getRetryDelayMs(runtime, failures)),
-        beforeRetry: assertStillReserved,
+        beforeRetry: (error) => {
+          if (this.lifecycle.isEndlessWaitOver(request, startedAt)) throw createClosedError(keys.join(' + '));
+          return assertStillReserved(error);
+        },
         signal: request.signal,
         keepsProcessAlive: true,
       });

@@ -13,14 +13,8 @@ import { LockEvents } from './lock-events.js';
 import { RefusalCounter } from './refusal-counter.js';
 import { RenewalGroups } from './renewal-groups.js';
 
-/**
- * The shutdown stages of a lock manager, in the order in which it goes through them:
- * - `open`: it grants locks.
- * - `draining`: it still grants locks, also after `drainMs`, and prefers its own callers over other processes.
- * - `drained`: it grants no locks, but still withdraws its claims.
- * - `closed`: it no longer retries any request.
- */
-const STAGES = ['open', 'draining', 'drained', 'closed'] as const;
+/** The shutdown stages of a lock manager, in their order. `Lifecycle` describes them. */
+const STAGES = ['open', 'draining', 'overdue', 'drained', 'closed'] as const;
 type Stage = (typeof STAGES)[number];
 
 /** The default of `LockBackend.maxConcurrentAttempts`. */
@@ -78,9 +72,7 @@ export class Runtime {
   readonly withdrawalSemaphore: Semaphore;
   /** Limits the concurrent requests about reservations. Attempts must not wait behind their backlog. */
   readonly reservationSemaphore: Semaphore;
-  /** The claims that have not been closed. A shutdown waits for them before it closes the backend. */
-  readonly openClaims = new WaitGroup();
-  /** The last writes of jobs and of the reporter, for which a shutdown waits too. */
+  /** The withdrawals of claims, and the last writes of jobs and of the reporter. A shutdown waits for them. */
   readonly pendingWrites = new WaitGroup();
   /**
    * Runs a callback in the async context in which the lock manager was created. Timers and requests serve all callers,

@@ -5,10 +5,11 @@ import type { LockBackend } from '../../core/contract/lock-backend.interface.js'
 import { overwriteRecord } from '../../core/contract/overwrite-record.js';
 import type { LockContext } from '../../core/handles/lock-context.js';
 import type { LockManagerInternals } from '../../core/lock-manager.js';
+import type { ShutdownListener } from '../../core/queue/lifecycle.js';
 import type { LocalWaiter } from '../../core/queue/local-claim.js';
 import type { FailedCalls, Loss, RecordedLoss } from '../../core/runtime/runtime.js';
 import { describeLeaseExpiry, LockLostError, wasPaused } from '../../errors/lock-lost.error.js';
-import { getMessageWithoutDocsLink, maskUserInfo } from '../../errors/messages.js';
+import { getMessageWithoutDocsLink, maskUserInfo, quote, withDocsLink } from '../../errors/messages.js';
 import { describeError } from '../../jobs/records/describe-error.js';
 import { VERSION } from '../../utils/version.js';
 import { ActivityHistory } from './activity-history.js';
@@ -44,6 +45,9 @@ export const SLOW_BACKEND_MS = 300;
  */
 const MAX_ENTRIES = 40;
 const MAX_MESSAGE_LENGTH = 600;
+/** How many keys a warning about the shutdown names. */
+const MAX_LOGGED_KEYS = 20;
+const ACQUIRE_ADVICE = 'If a lock from acquire() lasts as long as the application, release it in a shutdown hook.';
 
 /** The fields and methods of a lock service that the reporter uses. */
 interface ReportSource extends LockManagerInternals {
@@ -72,7 +76,7 @@ interface Callers {
  *
  * When the service goes idle or stops, the reporter writes a last report that says so, and then sends nothing.
  */
-export class ProcessReporter {
+export class ProcessReporter implements ShutdownListener {
   private interval: NodeJS.Timeout | undefined = undefined;
   private lastPollAt: number;
   /** The most recent loss that a poll has processed. */
@@ -82,7 +86,10 @@ export class ProcessReporter {
   /** Whether the backend may have a report that calls this process working, so that its silence would be an alarm. */
   private owesLastReport = false;
   private hasLastWriteFailed = false;
+  /** Whether the shutdown has ended the regular reports. */
   private isStopped = false;
+  /** The most recent loss at the time of the last report. */
+  private lastReportedLoss: RecordedLoss | undefined = undefined;
   /** The version of the report's record after the last successful write. */
   private recordVersion: string | undefined = undefined;
   /** The value of `runtime.responseCount` at the time of the last report. */
@@ -99,6 +106,7 @@ export class ProcessReporter {
   private readonly refusals = new RefusalHistory();
   private readonly activity: ActivityHistory;
   private writeInFlight: Promise<void> | undefined = undefined;
+  private lastReportSent: Promise<void> | undefined = undefined;
 
   constructor(private readonly source: ReportSource) {
     this.lastPollAt = source.runtime.clock.now();
@@ -106,10 +114,11 @@ export class ProcessReporter {
   }
 
   /**
-   * Starts polling. Polling ends with `stop`. It also ends when the lock service is garbage collected, because tests
-   * often discard a service without closing it.
+   * Starts polling. Polling ends when the lock service closes. It also ends when the service is garbage collected,
+   * because tests often discard a service without closing it.
    */
   start(): this {
+    this.source.setShutdownListener(this);
     const weakReporter = new WeakRef(this);
     // Use the real `setInterval` from `node:timers`. With a fake interval, a test that runs all of its fake timers
     // would never finish.
@@ -122,15 +131,30 @@ export class ProcessReporter {
     return this;
   }
 
-  /** Stops polling and writes the last report. The lock service's `close` waits for that write. */
-  stop(): void {
+  onOverdue(keys: readonly string[]): void {
+    this.source.warn(
+      `drainMs is over, and the shutdown continues while these locks are held: ${formatKeys(keys)}. They are renewed ` +
+        `until their code releases them, or until the last shutdown hook has run. ${ACQUIRE_ADVICE}`,
+    );
+  }
+
+  onLocksAbandoned(): void {
+    clearInterval(this.interval);
+    this.sendLastReport();
+  }
+
+  /**
+   * Logs new losses, ends the regular reports, and reports that the process has stopped. The shutdown waits for that
+   * write. A second call writes only if a lock was lost meanwhile.
+   */
+  sendLastReport(): void {
     const { clock, pendingWrites } = this.source.runtime;
     this.recordActivity(clock.now(), this.logNewLosses());
-    clearInterval(this.interval);
-    if (!this.owesLastReport || this.isStopped) return;
+    const isDue = (this.owesLastReport && !this.isStopped) || this.lastSeenLoss !== this.lastReportedLoss;
     this.isStopped = true;
+    if (!isDue) return;
     pendingWrites.add();
-    void Promise.resolve(this.writeInFlight)
+    this.lastReportSent = Promise.all([this.lastReportSent, this.writeInFlight])
       .then(() => this.sendReport('stopped'))
       .then(() => pendingWrites.done());
   }
@@ -159,7 +183,7 @@ export class ProcessReporter {
       this.pauses.push({ endedAt: now, ms: pausedMs });
       this.pollsUntilReport = 0;
     }
-    if (this.pollsUntilReport <= 0 && this.writeInFlight === undefined) this.updateReport();
+    if (this.pollsUntilReport <= 0 && this.writeInFlight === undefined && !this.isStopped) this.updateReport();
   }
 
   /**
@@ -194,11 +218,12 @@ export class ProcessReporter {
     // Run the overdue timers first, so that leases which expired during a pause are recorded as lost.
     runtime.timers.runOverdue();
     const { losses } = runtime;
-    const newLosses = losses
-      .slice(losses.findIndex((loss) => loss === this.lastSeenLoss) + 1)
-      .filter(({ reason }) => reason !== 'closed');
+    const newLosses = losses.slice(losses.findIndex((loss) => loss === this.lastSeenLoss) + 1);
     this.lastSeenLoss = losses.at(-1);
-    if (newLosses.length > 0) warn(formatLossWarning(newLosses));
+    const abandoned = newLosses.filter(({ reason }) => reason === 'closed');
+    const others = newLosses.filter(({ reason }) => reason !== 'closed');
+    if (others.length > 0) warn(formatLossWarning(others));
+    if (abandoned.length > 0) warn(formatShutdownWarning(abandoned));
     return newLosses;
   }
 
@@ -238,6 +263,7 @@ export class ProcessReporter {
     const name = REPORT_PREFIX + (this.reportId ??= runtime.random.id());
     const sentAt = runtime.clock.now();
     this.owesLastReport = true;
+    this.lastReportedLoss = runtime.losses.at(-1);
     const send = async (): Promise<void> => {
       try {
         this.recordVersion = await overwriteRecord(runtime.backend.records, name, content, this.recordVersion);
@@ -270,9 +296,7 @@ export class ProcessReporter {
     const { clock, failedCalls, leaderFailures, losses } = this.source.runtime;
     const now = clock.now();
     this.pauses = this.pauses.filter(({ endedAt }) => now - endedAt < HISTORY_WINDOW_MS);
-    const recentLosses = losses
-      .filter(({ at, reason }) => reason !== 'closed' && now - at < HISTORY_WINDOW_MS)
-      .toReversed();
+    const recentLosses = losses.filter(({ at }) => now - at < HISTORY_WINDOW_MS).toReversed();
     const { waiting, holding, holdCount, figures } = this.collectCallers(now);
     const refusals = this.refusals.list(now, MAX_ENTRIES);
     const lastPause = this.pauses.at(-1);
@@ -384,6 +408,20 @@ function formatLossWarning([first, ...others]: readonly Loss[]): string {
   const { message } = new LockLostError(key, reason, description);
   const suffix = others.length === 0 ? '' : ` Other locks that were lost at the same time: ${others.length}.`;
   return `${operation === undefined ? '' : `${operation}: `}${message}${suffix}`;
+}
+
+function formatShutdownWarning(losses: readonly Loss[]): string {
+  const text =
+    `The application has closed while these locks were held, so they are lost: ${formatKeys(losses.map(({ key }) => key))}. ` +
+    'On a shared backend, their keys stay locked until their leases end. To let a method finish, increase drainMs. ' +
+    ACQUIRE_ADVICE;
+  return withDocsLink(text, 'closed');
+}
+
+function formatKeys(keys: readonly string[]): string {
+  const distinct = [...new Set(keys)];
+  const list = distinct.slice(0, MAX_LOGGED_KEYS).map(quote).join(', ');
+  return distinct.length > MAX_LOGGED_KEYS ? `${list} and ${distinct.length - MAX_LOGGED_KEYS} more` : list;
 }
 
 /**

@@ -19,7 +19,7 @@ class WalletsController {
     await this.moduleRef.get(WalletsService, { strict: false }).deposit(Number(id), 1);
   }
 
-  /** Takes a lock that only the shutdown releases. */
+  /** Takes a lock and never releases it. */
   @Post('hold')
   async hold(): Promise<void> {
     await this.locks.acquire('held', { leaseMs: 600_000 });

@@ -41,13 +41,14 @@ describe('a Mongoose application on two replicas', () => {
     expect(getTicks()).toEqual([...new Set(getTicks())]);
   });
 
-  it('releases its locks at SIGTERM, before MongooseModule closes the connection', async () => {
+  it('leaves a held lock to expire at SIGTERM, and logs that, although MongooseModule closes the connection', async () => {
     const locks = new LockManager({ backend: new MongoBackend({ client: server.client }) });
     try {
       expect(await post(0, 'hold')).toBe(201);
       expect((await locks.inspect('held')).holders).toHaveLength(1);
       await Promise.all(replicas.map((replica) => replica.stop('SIGTERM')));
-      expect((await locks.inspect('held')).holders).toEqual([]);
+      expect((await locks.inspect('held')).holders).toHaveLength(1);
+      expect(replicas[0]!.lines.join()).toContain('they are lost: "held"');
     } finally {
       await locks.close();
     }

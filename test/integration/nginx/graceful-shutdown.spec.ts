@@ -82,20 +82,20 @@ describe('two replicas behind nginx, with the settings of the documentation', ()
     expect([receivedRequests, bookings]).toEqual([answered.length, answered.length]);
   });
 
-  it('repeats a POST on the other replica if the first one stops before it gets the lock', async () => {
+  it('complete a POST that still waits for its lock when the drainMs of its replica is over', async () => {
     await replicas[0]!.close();
-    // Long enough to close its port and its idle connections first. Otherwise nginx may ask the same replica again.
-    replicas[0] = await start(ports[0]!, 3_000);
+    replicas[0] = await start(ports[0]!, 0);
     const other = new LockManager({ backend: backend() });
     const lock = await other.acquire('room:busy');
     const before = bookings;
     const answers = Promise.all([post('/rooms/busy'), post('/rooms/busy')]);
     await until('both replicas wait', async () => (await other.inspect('room:busy')).waiters.length === 2);
-    await replicas[0].close();
+    const closed = replicas[0].close();
+    await until('the port is closed', () => !replicas[0]!.getHttpServer().listening);
     await lock.release();
     expect((await answers).map(({ status }) => status)).toEqual([201, 201]);
     expect(bookings).toBe(before + 2);
-    await other.close();
+    await Promise.all([closed, other.close()]);
     replicas.shift();
   });
 });

@@ -24,6 +24,8 @@ export interface Family {
    * setting, a run draws no random number for reservations.
    */
   readonly reservations?: { readonly maxLateMs: number };
+  /** Whether the processes are shut down and replaced again and again, and no fault happens. */
+  readonly hasDeployments?: boolean;
   open(context: SimulationContext): Store;
 }
 

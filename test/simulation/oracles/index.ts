@@ -8,10 +8,12 @@ import { type Oracle } from './oracle.js';
 import { reentrantTurns } from './reentrant-turns.js';
 import { reservations } from './reservations.js';
 import { residue } from './residue.js';
+import { runningCode } from './running-code.js';
 import { tokenOrder } from './token-order.js';
 import { writeOrder } from './write-order.js';
 
 export const oracles: readonly Oracle[] = [
+  runningCode,
   mutualExclusion,
   tokenOrder,
   writeOrder,

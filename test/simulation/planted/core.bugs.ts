@@ -14,6 +14,7 @@ import { SingleLockHandle } from '../../../lib/core/queue/single-lock-handle.js'
 import { Lease } from '../../../lib/core/queue/lease.js';
 import { LockManager } from '../../../lib/core/lock-manager.js';
 import { Semaphore } from '../../../lib/utils/semaphore.js';
+import { createDeploymentsFamily } from '../families/deployments.family.js';
 import { createMemoryFamily } from '../families/memory.family.js';
 import { type PlantedBug, replaceGetter, replaceMethod } from './planted-bug.js';
 
@@ -21,6 +22,18 @@ const family = createMemoryFamily();
 
 /** Bugs in the core. They are the same for every backend, so most of them run on the memory family. */
 export const coreBugs: readonly PlantedBug[] = [
+  {
+    name: 'the close withdraws the claim of running code',
+    caughtBy: 'running code',
+    byNoOther: true,
+    family: createDeploymentsFamily(family),
+    plant: () =>
+      replaceMethod(Claim.prototype, 'markLost', (original) => {
+        return function (this: never, reason: never) {
+          original.call(this, reason);
+        };
+      }),
+  },
   {
     name: 'a lease has no margin for clock drift',
     caughtBy: 'mutual exclusion',

@@ -1,4 +1,5 @@
 import {
+  type CloseOptions,
   CONNECT_TIMEOUT_RATIO,
   type Relay,
   RESPONSE_TIMEOUT_RATIO,
@@ -43,10 +44,10 @@ export class SimulatedRelay implements Relay {
     return this.address;
   }
 
-  async close(atOnce: boolean): Promise<void> {
+  async close({ immediately, keepsSession }: CloseOptions): Promise<void> {
     this.closed = true;
-    if (atOnce) this.since = Infinity;
-    this.current?.send({ kind: 'close session' });
+    if (immediately) this.since = Infinity;
+    if (!keepsSession) this.current?.send({ kind: 'close session' });
     this.current?.close();
     this.failRequests();
   }

@@ -7,6 +7,7 @@ import type { Lock } from '../../../lib/core/api/lock.interface.js';
 import type { AcquireOptions, LockKeys, LockManagerOptions } from '../../../lib/core/api/lock-options.interface.js';
 import { LockManager } from '../../../lib/core/lock-manager.js';
 import { createRandomGenerator } from '../../../lib/testing/conformance/create-random-generator.js';
+import { releaseAndClose } from '../release-and-close.js';
 import { type FaultPlan, noFaults } from './fault-plan.js';
 import { FaultyBackend } from './faulty.backend.js';
 import { TestContext } from '../../../lib/testing/conformance/test-context.js';
@@ -137,7 +138,7 @@ export class LockTestContext extends TestContext<FullFixture> {
     for (const manager of this.managers) {
       const { backend } = manager;
       if (backend instanceof FaultyBackend) backend.plan = noFaults;
-      await manager.close();
+      await releaseAndClose(manager);
     }
   }
 }

@@ -14,8 +14,8 @@ export interface ProcessTask {
   readonly leaseMs: number;
   readonly waitMs: number;
   /**
-   * The method that takes the keys. All bodies of `run` end at once. The locks of `acquire` are released by `close`,
-   * and the reservations of `reserve` are left in the store.
+   * The method that takes the keys. All bodies of `run` end at once. Only `close` waits for the releases of
+   * `acquire`, and the reservations of `reserve` are left in the store.
    */
   readonly method: 'run' | 'acquire' | 'reserve';
   /** Whether the process calls `close` at the end. */
@@ -39,7 +39,8 @@ export async function runConformanceProcess(backend: LockBackend): Promise<void>
   const { keys, leaseMs, waitMs, method, usesClose }: ProcessTask = JSON.parse(json);
   const manager = new LockManager({ backend, leaseMs, waitMs });
   if (method === 'run') await runTogether(manager, keys);
-  else if (method === 'acquire') await Promise.all(keys.map((key) => manager.acquire(key)));
+  else if (method === 'acquire')
+    for (const lock of await Promise.all(keys.map((key) => manager.acquire(key)))) void lock.release();
   else await Promise.all(keys.map((key) => manager.reserve(key, { ttlMs: leaseMs, timeoutMs: waitMs })));
   if (usesClose) await manager.close();
   process.stdout.write(`${FINISHED_MESSAGE}\n`);

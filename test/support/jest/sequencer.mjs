@@ -12,6 +12,7 @@ const LONGEST = [
   'package/tarball',
   'simulation/planted/planted-bugs',
   'simulation/jobs/year',
+  'integration/deployments',
   'fault-injection/cas/closing',
   'fault-injection/zookeeper/driver',
   'fault-injection/mongodb/failover',

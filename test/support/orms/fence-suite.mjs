@@ -4,6 +4,7 @@ import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { MemoryBackend } from 'nestjs-locked/memory';
 import { BrokenBackend } from './broken.backend.js';
+import { isPostgres } from './helpers.mjs';
 import { createGate, IN_TRANSACTION, runSuite } from './run-suite.mjs';
 
 const DEPOSITS = 20;
@@ -142,9 +143,53 @@ const CASES = {
     await (isStored ? call : assert.rejects(call, /was undone|Nothing was committed|transaction is aborted/));
     assert.equal(await a.readCommitted(id), isStored ? 1 : 0);
   },
+
+  async 'a shutdown that closes the pool after drainMs ends as it does with the transaction of the ORM'(context) {
+    const { id, url } = context;
+    const steps = {
+      'a slow HTTP call': () => sleep(20),
+      'a loop of short queries': (orm, db) => orm.read(db, id),
+      ...(isPostgres(url) && { 'a slow query': (orm, db) => orm.sql(db, 'SELECT 1 AS one FROM pg_sleep(0.5)') }),
+    };
+    for (const [name, step] of Object.entries(steps)) {
+      const control = await shutDownDuringTransaction(context, step, (replica, body) => replica.transaction(body));
+      const locked = await shutDownDuringTransaction(context, step, (replica, body) =>
+        replica.run(`${context.key}:${url}:${context.mode}:${name}`, () => body()),
+      );
+      assert.equal(locked.added, locked.hasSucceeded ? 2 : 0, name);
+      // A call that the shutdown does not wait for has lost its lock, so it cannot commit.
+      if (control.hasSucceeded && control.wasAwaited) assert.ok(locked.hasSucceeded, name);
+    }
+  },
 };
 
 await runSuite(() => CASES);
+
+/** Repeats `step` in a transaction until the application has closed, or its hook has waited two seconds for the pool. */
+async function shutDownDuringTransaction({ b, start, id }, step, runInTransaction) {
+  const [hasBegun, isClosingPool] = [createGate(), createGate()];
+  const replica = await start({
+    drainMs: 50,
+    onApplicationShutdown: () => (isClosingPool.open(), replica.orm.close()),
+  });
+  const before = await b.readCommitted(id);
+  const finish = new AbortController();
+  const body = async (tx) => {
+    const db = replica.host?.tx ?? tx ?? replica.db;
+    await replica.orm.add(db, id, 1);
+    hasBegun.open();
+    while (!finish.signal.aborted) await step(replica.orm, db);
+    await replica.orm.add(db, id, 1);
+  };
+  const call = Promise.allSettled([replica.inRequest(() => runInTransaction(replica, body))]);
+  await hasBegun.opened;
+  const closed = replica.app.close();
+  await isClosingPool.opened;
+  const wasAwaited = await Promise.race([closed.then(() => false), sleep(2_000, true)]);
+  finish.abort();
+  const [[{ status }]] = await Promise.all([call, closed]);
+  return { hasSucceeded: status === 'fulfilled', wasAwaited, added: (await b.readCommitted(id)) - before };
+}
 
 /** Starts all deposits at once, on the replicas in turn. */
 function concurrently(replicas, deposit) {

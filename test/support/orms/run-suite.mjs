@@ -69,7 +69,7 @@ function describeError(error) {
 }
 
 /** Starts an application with its own connections to the database and to Redis. */
-async function startReplica(orm, { mode, hidesHost }) {
+async function startReplica(orm, { mode, hidesHost, drainMs, onApplicationShutdown }) {
   const { client, injected: db = client, inRequest = (handle) => handle() } = orm;
   const cls = mode === 'host' ? await (await import('./cls.mjs')).configureCls(orm) : { imports: [], inject: [] };
   let host;
@@ -79,13 +79,13 @@ async function startReplica(orm, { mode, hidesHost }) {
     useFactory: (injectedHost) => {
       host = hidesHost ? undefined : injectedHost;
       transactions = orm.adapt({ host });
-      return { backend: new RedisBackend({ url: redisUrl }), leaseMs: 120_000, transactions };
+      return { backend: new RedisBackend({ url: redisUrl }), leaseMs: 120_000, drainMs, transactions };
     },
   });
   class AppModule {}
   Module({
     imports: [...cls.imports, lockModule, EventEmitterModule.forRoot(), CqrsModule.forRoot()],
-    providers: [{ provide: 'USER_OF_LOCKS', inject: [LockService], useFactory: () => ({}) }],
+    providers: [{ provide: 'USER_OF_LOCKS', inject: [LockService], useFactory: () => ({ onApplicationShutdown }) }],
   })(AppModule);
   const logger = {
     log() {},
@@ -99,6 +99,7 @@ async function startReplica(orm, { mode, hidesHost }) {
   const read = async (id) => orm.read(db, id);
   const write = async (id, balance) => orm.write(db, id, balance);
   return {
+    app,
     orm,
     db,
     host,

@@ -1,41 +1,45 @@
-import { afterEach, expect, it, jest } from '@jest/globals';
-import { LockManager } from 'nestjs-locked';
-import type { LockBackend } from 'nestjs-locked/backend';
-import { MemoryBackend } from 'nestjs-locked/memory';
+import { describe, expect, it } from '@jest/globals';
 import { INTERNALS } from '../../../lib/core/api/internals.js';
-import { advanceSeconds, freezeTime } from '../../support/apps.js';
+import { TestCluster, trackPromise } from '../../support/test-cluster.js';
 
-afterEach(() => void jest.useRealTimers());
+describe('a shutdown in which the application closes the client of the backend', () => {
+  it('first waits for a slow release, and keeps the other locks', async () => {
+    const world = new TestCluster();
+    const { locks, network } = world.process();
+    const [released, kept] = [await locks.acquire('released'), await locks.acquire('kept')];
+    network.fault = () => world.after(1_000);
+    void released.release();
+    await locks.drain();
+    const mayClose = trackPromise(locks[INTERNALS].waitForWrites());
+    await world.clock.advance(999);
+    expect(mayClose.state).toBe('pending');
+    await world.clock.advance(1);
+    expect([mayClose.state, kept.held]).toEqual(['fulfilled', true]);
+  });
 
-it('a shutdown waits for a slow release before the application closes the client of the backend', async () => {
-  freezeTime();
-  const memory = new MemoryBackend();
-  const steps: string[] = [];
-  const backend: LockBackend = {
-    name: 'slow',
-    usesApplicationClient: true,
-    records: memory.records,
-    claim: (request) => {
-      const claim = memory.claim(request);
-      return {
-        attempt: (options) => claim.attempt(options),
-        renew: (leaseMs) => claim.renew(leaseMs),
-        withdraw: async () => {
-          await new Promise((resolve) => setTimeout(resolve, 2_000));
-          steps.push('released');
-          return claim.withdraw();
-        },
-      };
-    },
-    inspect: (key) => memory.inspect(key),
-    list: (options) => memory.list(options),
-    evict: (key, id) => memory.evict(key, id),
-  };
-  const locks = new LockManager({ backend });
-  await locks.acquire('order');
-  await locks.drain();
-  void locks[INTERNALS].waitForWrites().then(() => steps.push('the client may close'));
-  await advanceSeconds(3);
-  expect(steps).toEqual(['released', 'the client may close']);
-  await locks.close();
+  it('first shortens the lease of a released lock to the rest of its minHoldMs', async () => {
+    const world = new TestCluster();
+    const { locks, network } = world.process();
+    await locks.run('a', { minHoldMs: 60_000 }, () => undefined);
+    await world.clock.advance(50_000);
+    await locks[INTERNALS].waitForWrites();
+    network.fault = () => 'not sent';
+    void locks.close();
+    await world.clock.advance(9_999);
+    expect(await world.queueLength('a')).toBe(1);
+    await world.clock.advance(1);
+    expect(await world.queueLength('a')).toBe(0);
+  });
+
+  it('does not wait for the closed client, and lets the keys expire', async () => {
+    const world = new TestCluster();
+    const { locks, network } = world.process();
+    await locks.acquire('kept');
+    network.fault = () => 'not sent';
+    const closing = trackPromise(locks.close());
+    await world.clock.advance(0);
+    expect([closing.state, await world.queueLength('kept')]).toEqual(['fulfilled', 1]);
+    await world.clock.advance(10_000);
+    expect(await world.queueLength('kept')).toBe(0);
+  });
 });

@@ -1,6 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
 import { INTERNALS } from '../../../lib/core/api/internals.js';
-import { type Lock, LockBackendError, LockLostError } from '../../../lib/core/index.js';
+import { type Lock, LockBackendError } from '../../../lib/core/index.js';
+import { MemoryBackend } from '../../../lib/backends/memory/index.js';
 import { onAbort } from '../../../lib/utils/abort.js';
 import { flushPromises } from '../../support/virtual-clock.js';
 import {
@@ -151,7 +152,7 @@ describe('closing a manager', () => {
     expect(running.value).toBe('ran');
   });
 
-  it('hands no key to a waiter when it takes the locks after drainMs, even if the backend answers at once', async () => {
+  it('hands no key to a waiter when it abandons its locks, even if the backend answers at once', async () => {
     const world = new TestCluster();
     const { locks, events } = world.process({ backend: world.memory, maxLocalHandOffs: 0, drainMs: LEASE });
     const mode = 'shared';
@@ -249,12 +250,11 @@ describe('draining a manager', () => {
   it('gives a caller all of drainMs that comes at the end of the time in which requests may still arrive', async () => {
     const world = new TestCluster();
     const { locks } = world.process({ drainMs: LEASE });
-    void locks[INTERNALS].drain(undefined, 500);
-    await world.clock.advance(499);
-    const late = trackPromise(locks.run('a', () => world.after(LEASE).then(() => 'done')));
-    const tooLong = trackPromise(locks.run('b', () => world.after(LEASE + 10)));
-    await world.clock.advance(LEASE + 20);
-    expect([late.value, tooLong.error]).toEqual(['done', expect.any(LockLostError)]);
+    const draining = trackPromise(locks[INTERNALS].drain(world.after(9 * LEASE), 500));
+    await world.clock.advance(499 + LEASE);
+    expect(draining.state).toBe('pending');
+    await world.clock.advance(1);
+    expect(draining.state).toBe('fulfilled');
   });
 
   it('does not wait for callers of acquire or for those without a limit, unless a body needs their lock', async () => {
@@ -279,7 +279,7 @@ describe('draining a manager', () => {
     await holder.release();
   });
 
-  it('hands a key to its own callers first, because they have little time left', async () => {
+  it('serves its callers in the usual order, so that those of other processes do not starve', async () => {
     const world = new TestCluster();
     const [other, { locks }] = [world.process(), world.process()];
     const order: string[] = [];
@@ -289,7 +289,7 @@ describe('draining a manager', () => {
     await flushPromises();
     void locks.drain();
     await world.clock.advance(2_000);
-    expect(order).toEqual([...Array<string>(5).fill('leaves'), ...Array<string>(5).fill('stays')]);
+    expect(order).toEqual(Array.from({ length: 5 }, () => ['leaves', 'stays']).flat());
   });
 
   it('lets callers of run wait until drainMs is over, as long as the backend answers them', async () => {
@@ -335,75 +335,141 @@ describe('draining a manager', () => {
     expect(running.state).toBe('fulfilled');
     expect(await other.locks.tryAcquire('a')).not.toBeNull();
   });
-
-  it('rejects all waiters and takes all locks after drainMs, even if the manager is not closed', async () => {
-    const world = new TestCluster();
-    const [other, { locks }] = [world.process(), world.process({ drainMs: LEASE })];
-    await other.locks.acquire('a');
-    const byHand = await locks.acquire('b');
-    const waiting = trackPromise(locks.run('a', () => 'never'));
-    const running = trackPromise(locks.run('c', (lock) => world.after(2 * LEASE).then(() => lock.assertHeld())));
-    await flushPromises();
-    const draining = trackPromise(locks.drain());
-    await world.clock.advance(LEASE - 1);
-    expect([waiting.state, draining.state, byHand.held]).toEqual(['pending', 'pending', true]);
-    await world.clock.advance(1);
-    expect([waiting.error, draining.state]).toEqual([expect.any(LockBackendError), 'fulfilled']);
-    expect(byHand.signal.reason).toMatchObject({ reason: 'closed' });
-    await world.clock.advance(LEASE);
-    expect(running.error).toMatchObject({ code: 'LOCK_LOST', reason: 'closed' });
-  });
 });
 
-describe('a call that begins during a drain', () => {
-  async function startDraining() {
+describe('after drainMs', () => {
+  async function startDraining(waitMs?: number) {
     const world = new TestCluster();
-    const [other, { locks }] = [world.process(), world.process({ drainMs: 10 * LEASE })];
+    const [other, { locks, network }] = [world.process(), world.process({ drainMs: LEASE, waitMs })];
+    const holder = await other.locks.acquire('busy');
     void locks.drain();
-    await world.clock.advance(9 * LEASE);
-    return { world, other: other.locks, locks };
+    return { world, other: other.locks, locks, network, holder };
   }
 
-  it('keeps its lock for drainMs from its own start', async () => {
-    const { world, locks } = await startDraining();
-    const calls = [9, 11].map((leases) => trackPromise(locks.run(`key ${leases}`, () => world.after(leases * LEASE))));
-    await world.clock.advance(11 * LEASE);
-    expect(calls).toMatchObject([{ state: 'fulfilled' }, { error: { code: 'LOCK_LOST', reason: 'closed' } }]);
-  });
-
-  it('waits for a busy key for drainMs from its own start', async () => {
+  it('locks are kept and renewed, and their signals do not abort', async () => {
     const { world, other, locks } = await startDraining();
-    const [first] = await Promise.all([other.acquire('a'), other.acquire('b')]);
-    const calls = ['a', 'b'].map((key) => trackPromise(locks.run(key, { waitMs: 100 * LEASE }, () => key)));
-    await world.clock.advance(9 * LEASE);
-    void first.release();
-    await world.clock.advance(2 * LEASE);
-    expect(calls).toMatchObject([{ value: 'a' }, { error: expect.any(LockBackendError) }]);
+    const byHand = await locks.acquire('by hand');
+    const running = trackPromise(locks.run('body', ({ signal }) => world.after(60_000).then(() => signal.aborted)));
+    await world.clock.advance(59_999);
+    expect([await other.tryAcquire('by hand'), await other.tryAcquire('body')]).toEqual([null, null]);
+    await world.clock.advance(1);
+    expect([running.value, byHand.signal.aborted, await byHand.release()]).toEqual([false, false, true]);
   });
 
-  it('fails within 3 s if the backend is down while the shutdown hooks run', async () => {
-    const world = new TestCluster();
-    const { locks, network } = world.process({ drainMs: 60_000 });
-    await locks[INTERNALS].waitForRunningCalls();
-    network.fault = () => 'hangs';
+  it('a waiter keeps its own waitMs', async () => {
+    const { world, locks, holder } = await startDraining();
+    const calls = [5_000, 60_000].map((waitMs) => trackPromise(locks.run('busy', { waitMs }, () => 'ran')));
+    await world.clock.advance(59_000);
+    await holder.release();
     await world.clock.advance(100);
+    expect(calls).toMatchObject([{ error: { code: 'LOCK_NOT_ACQUIRED' } }, { value: 'ran' }]);
+  });
+
+  it.each([
+    { waitMs: undefined, limitMs: 20_000 },
+    { waitMs: 0, limitMs: 20_000 },
+    { waitMs: Infinity, limitMs: 20_000 },
+    { waitMs: 60_000, limitMs: 60_000 },
+  ])('an endless wait gets $limitMs ms more if the default is $waitMs', async ({ waitMs, limitMs }) => {
+    const { world, other, locks } = await startDraining(waitMs);
+    const seat = { key: 'seat', owner: 'ann' };
+    await other.reserve(seat.key, { owner: seat.owner, ttlMs: 600_000 });
+    void other.runWithReservation(seat, () => world.after(600_000));
+    await flushPromises();
+    // The first calls begin before drainMs is over, and the others long after.
+    for (const remainingDrainMs of [LEASE, 0]) {
+      const endless = { waitMs: Infinity };
+      const calls = [locks.run('busy', endless, () => 0), locks.runWithReservation(seat, endless, () => 0)].map(
+        trackPromise,
+      );
+      await world.clock.advance(remainingDrainMs + limitMs - 1);
+      expect(calls.map(({ state }) => state)).toEqual(['pending', 'pending']);
+      await world.clock.advance(2_000);
+      for (const { error } of calls) expect(error).toBeInstanceOf(LockBackendError);
+    }
+  });
+
+  it('a call fails within 3 s if the backend is down', async () => {
+    const { world, locks, network } = await startDraining();
+    await world.clock.advance(5 * LEASE);
+    network.fault = () => 'hangs';
     const call = trackPromise(locks.run('a', { waitMs: 60_000 }, () => 'ran'));
     await world.clock.advance(3_000);
     expect(call.error).toBeInstanceOf(LockBackendError);
   });
+});
 
-  it('does not start beside a body that has lost its lock after drainMs', async () => {
-    const { world, locks } = await startDraining();
-    void trackPromise(locks.run('a', () => world.after(20 * LEASE)));
-    await world.clock.advance(11 * LEASE);
-    const next = trackPromise(locks.run('a', () => 'ran'));
+describe('a lock that is held at the close', () => {
+  it.each([
+    { keys: ['a'], options: {}, keptMs: 10_000 },
+    { keys: ['a', 'b'], options: {}, keptMs: 10_000 },
+    { keys: ['a'], options: { mode: 'shared' }, keptMs: 10_000 },
+    { keys: ['a'], options: { minHoldMs: 2_000 }, keptMs: 10_000 },
+    { keys: ['a'], options: { minHoldMs: 60_000 }, keptMs: 60_000 },
+  ] as const)(
+    'keeps $keys for $keptMs ms, even if the abort ends its call ($options)',
+    async ({ keys, options, keptMs }) => {
+      const world = new TestCluster();
+      const { locks } = world.process({ drainMs: 0 });
+      const countClaims = () => Promise.all(keys.map((key) => world.queueLength(key)));
+      const call = trackPromise(locks.run(keys, options, ({ signal }) => new Promise((end) => onAbort(signal, end))));
+      await flushPromises();
+      const closing = trackPromise(locks.close());
+      await world.clock.advance(0);
+      expect([closing, call]).toMatchObject([
+        { state: 'fulfilled' },
+        { error: { code: 'LOCK_LOST', reason: 'closed' } },
+      ]);
+      await world.clock.advance(keptMs - 200);
+      expect(await countClaims()).toEqual(keys.map(() => 1));
+      await world.clock.advance(200);
+      expect(await countClaims()).toEqual(keys.map(() => 0));
+    },
+  );
+
+  it('keeps the time that a renewal in flight has added', async () => {
+    const world = new TestCluster();
+    const { locks, network } = world.process({ leaseMs: 3 * LEASE });
+    await locks.acquire('a');
+    network.fault = () => world.after(100);
+    while (network.count('renew') === 0) await world.clock.advance(50);
+    void locks.close();
+    await world.clock.advance(2.9 * LEASE);
+    expect(await world.queueLength('a')).toBe(1);
+  });
+
+  it('keeps its key if the refusal of a nested call ends its body, while other work of that body continues', async () => {
+    const world = new TestCluster();
+    const [other, { locks }] = [world.process(), world.process({ drainMs: LEASE })];
+    await other.locks.acquire('inner');
+    trackPromise(locks.run('outer', () => Promise.all([world.after(5 * LEASE), locks.run('inner', () => 0)])));
+    void locks.close();
+    await world.clock.advance(5 * LEASE);
+    expect(await world.queueLength('outer')).toBe(1);
+  });
+
+  it('is released if its lease never expires', async () => {
+    const backend = new MemoryBackend();
+    const { locks } = new TestCluster().process({ backend });
+    await locks.acquire('a');
+    await locks.close();
+    expect(await backend.inspect('a')).toEqual([]);
+  });
+
+  it('is released, and not lost, if its caller still waits for another key', async () => {
+    const world = new TestCluster();
+    const [other, { locks, events }] = [world.process(), world.process({ drainMs: LEASE })];
+    await other.locks.acquire('b');
+    const call = trackPromise(locks.run(['a', 'b'], () => 'ran'));
+    void locks.close();
     await world.clock.advance(LEASE);
-    expect(next.state).toBe('pending');
+    expect([call.error, await world.queueLength('a')]).toEqual([expect.any(LockBackendError), 0]);
+    expect(events.filter(({ type }) => type === 'lost')).toEqual([]);
   });
 });
 
 describe('closing a manager inside a body', () => {
-  it('takes the lock after drainMs if the body waits for the manager to close', async () => {
+  it('loses the lock after drainMs if the body waits for the manager to close', async () => {
     const world = new TestCluster();
     const { locks } = world.process({ drainMs: LEASE });
     const running = trackPromise(locks.run('a', () => locks.close()));

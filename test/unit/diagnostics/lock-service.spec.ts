@@ -30,9 +30,9 @@ class WatchedBackend extends MemoryBackend {
 }
 
 /** Starts an application without an HTTP server. */
-async function start(options: LockModuleOptions = {}): Promise<TestingModule> {
+async function start(options: LockModuleOptions = {}, log = new LogCollector()): Promise<TestingModule> {
   const module = await Test.createTestingModule({ imports: [LockModule.forRoot(options)] })
-    .setLogger(new LogCollector())
+    .setLogger(log)
     .compile();
   return module.init();
 }
@@ -41,13 +41,31 @@ describe('a lock service', () => {
   it('reports while it has locks, and deletes its report before the backend is closed', async () => {
     const backend = new WatchedBackend();
     const app = await start({ backend, drainMs: 0 });
-    await app.get(LockService).acquire('a');
+    const lock = await app.get(LockService).acquire('a');
     // The last look before the report is left to the timer of the service.
     triggerReporter(app.get(LockService), 5);
     await until('there is a report', async () => (await readReports(backend.records)).length === 1);
+    await lock.release();
     await app.close();
     expect(await readReports(backend.records)).toEqual([]);
     expect(backend.calls.slice(-2)).toEqual(['delete', 'close']);
+  });
+
+  it('names the keys that are held after drainMs, and logs and reports their loss before it closes', async () => {
+    freezeTime();
+    const [backend, log] = [new WatchedBackend(), new LogCollector()];
+    const app = await start({ backend }, log);
+    const locks = app.get(LockService);
+    void locks.run('payouts', () => new Promise(() => undefined));
+    await locks.acquire('forgotten');
+    await locks.run('finished', { minHoldMs: 600_000 }, () => undefined);
+    void locks.drain();
+    await advanceSeconds(60);
+    expect(log.warnings).toEqual([expect.stringMatching(/drainMs is over.*: "payouts", "forgotten"\..*shutdown hook/)]);
+    await app.close();
+    expect(log.warnings.slice(1)).toEqual([expect.stringMatching(/lost: "payouts", "forgotten"\..*shutdown hook/)]);
+    expect(await readReports(backend.records)).toMatchObject([{ state: 'stopped', lossCount: 2 }]);
+    expect(backend.calls.slice(-2)).toEqual(['publish', 'close']);
   });
 
   it('reports a refused call, but not a skipped job', async () => {

@@ -27,7 +27,7 @@ class ReportingManager extends LockManager {
   });
 
   override close(): Promise<void> {
-    this.reporter.stop();
+    this.reporter.sendLastReport();
     return super.close();
   }
 

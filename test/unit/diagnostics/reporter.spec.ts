@@ -60,7 +60,7 @@ describe('the report of a process', () => {
     await locks.acquire('k');
     await look();
     expect(await readReports(records)).toMatchObject([{ holding: [{ key: 'k' }] }]);
-    locks.reporter.stop();
+    locks.reporter.sendLastReport();
     await flushPromises();
     expect(await readReports(records)).toEqual([]);
   });
@@ -89,7 +89,7 @@ describe('the report of a process', () => {
     };
     Object.assign(world.memory, { close: async () => void order.push('closed') });
     await look();
-    locks.reporter.stop();
+    locks.reporter.sendLastReport();
     void locks.close();
     await world.clock.advance(5_000);
     expect(order.at(-1)).toBe('closed');

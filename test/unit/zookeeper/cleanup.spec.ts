@@ -3,7 +3,7 @@ import { ZooKeeperBackend } from '../../../lib/backends/zookeeper/index.js';
 import { type LockBackend } from '../../../lib/core/contract/lock-backend.interface.js';
 import { LockConfigError } from '../../../lib/errors/lock-config.error.js';
 import { SimulatedDriver } from '../../simulation/zookeeper/simulated-driver.js';
-import { VirtualZooKeeper } from './virtual-zookeeper.js';
+import { SESSION_MS, VirtualZooKeeper } from './virtual-zookeeper.js';
 
 let zooKeeper: VirtualZooKeeper;
 beforeEach(() => {
@@ -93,17 +93,15 @@ it('a release that waits for a lost connection reports no loss when the backend 
   expect(await withdrawn).toBe(true);
 });
 
-it('a claim that was renewed for some time keeps its key for so long after the backend is closed', async () => {
+it('the close leaves a session with a held claim to expire, and does not wait for that', async () => {
   const [closing, other] = [zooKeeper.connect(), zooKeeper.connect()];
   const request = { key: 'a', maxHolders: 1, leaseMs: 1_000 };
-  const claim = closing.claim({ ...request, id: 'kept' });
-  expect(await claim.attempt({ enqueue: true })).toMatchObject({ held: true });
-  expect(await claim.renew(500)).toBe('renewed');
+  expect(await closing.claim({ ...request, id: 'kept' }).attempt({ enqueue: true })).toMatchObject({ held: true });
   await closing.close();
   const next = other.claim({ ...request, id: 'next' });
-  await zooKeeper.sleep(400);
+  await zooKeeper.sleep(0.9 * SESSION_MS);
   expect(await next.attempt({ enqueue: true })).toMatchObject({ held: false });
-  await zooKeeper.sleep(200);
+  await zooKeeper.sleep(0.5 * SESSION_MS);
   expect(await next.attempt({ enqueue: true })).toMatchObject({ held: true });
   await other.close();
 });

@@ -5,7 +5,7 @@ import { Ensemble, type Timeline } from '../../simulation/zookeeper/ensemble.js'
 import { IdleClock } from '../../support/idle-clock.js';
 import { createRepeatableRandom } from '../../support/repeatable-random.js';
 
-const SESSION_MS = 4_000;
+export const SESSION_MS = 4_000;
 
 /** A simulated ensemble in virtual time. It does not delete empty queues by itself. */
 export class VirtualZooKeeper {

@@ -18,6 +18,9 @@ import type { Problem } from './rule.interface.js';
 const STABLE_TERM_MS = 30_000;
 /** A process that has made calls for this long is likely to get more of them. */
 const BUSY_AFTER_MS = 2_000;
+const SHUTDOWN_REMEDY =
+  'It shut down before the release, so check whether the work has stopped halfway. Increase `drainMs`, and release ' +
+  'locks from `acquire()` in a shutdown hook.';
 const PAUSE_REMEDY =
   'Look for code that blocks its event loop, such as a large `JSON.parse` or a synchronous call. If there is none, ' +
   'the machine was paused or has too little CPU time.';
@@ -79,7 +82,8 @@ export function detectLostLocks({ backend, now, processes }: Snapshot): readonly
     const { ageMs, id, lossCount, losses, process: processInfo } = report;
     // The list may lack the counted losses, because it has a size limit and also contains forced releases.
     const counted = losses.filter(({ reason }) => reason !== 'forced');
-    const [latest] = counted;
+    // A loss at the close is always the latest, and must not hide an earlier one with another cause.
+    const latest = counted.find(({ reason }) => reason !== 'closed') ?? counted[0];
     if (lossCount === 0 || (latest !== undefined && isLostByBackend(latest))) return [];
     const exampleText = latest === undefined ? '' : `, such as that on ${formatAsCode(latest.key)}`;
     const name = formatProcessName(processInfo, processes);
@@ -90,9 +94,12 @@ export function detectLostLocks({ backend, now, processes }: Snapshot): readonly
         : report.pauses.count > 0
           ? `It did not run for ${formatDuration(report.pauses.longestMs)}. ${PAUSE_REMEDY}`
           : `Its leases were not renewed in time, so check its connection to ${backend}.`;
-    const remedy = `${cause} Two callers may have worked at the same time, so check what they wrote.`;
+    const remedy =
+      latest?.reason === 'closed'
+        ? SHUTDOWN_REMEDY
+        : `${cause} Two callers may have worked at the same time, so check what they wrote.`;
     const since = now - ageMs - (counted.at(-1)?.agoMs ?? 0);
-    const agoMs = ageMs + (latest?.agoMs ?? 0);
+    const agoMs = ageMs + (counted[0]?.agoMs ?? 0);
     return { kind: 'lost-locks', severity: 'warning', subject: id, since, agoMs, sentence, remedy };
   });
 }

@@ -32,6 +32,21 @@ export const holdingCases: LockCase[] = [
     },
   ),
 
+  defineTimingSensitiveCase('a lock that is held at the close keeps its key until its lease ends', async (context) => {
+    const { mode } = context.mutex;
+    const key = await context.createMutexKey();
+    const manager = await context.createManager({ leaseMs: context.shortLeaseMs });
+    const other = await context.createManager();
+    const lock = await manager.acquire(key, { mode });
+    const takeover = context.awaitLater(other.acquire(key, { mode }).then(() => context.now()));
+    await context.waitForQueueCounts(key, { holders: 1, waiters: 1 });
+    const leaseEndsAt = context.now() + lock.remainingMs;
+    await manager.close();
+    await assertLost(context, lock, 'closed');
+    assert.equal(await lock.release(), false, 'whether the lock was held until its release');
+    assert.ok((await takeover) >= leaseEndsAt - 1, 'the key was handed on before the end of the lease');
+  }),
+
   defineMutexCase('a disconnected holder loses the lock before the next caller acquires it', async (context) => {
     const { previous, next } = await simulateTakeover(context);
     assert.ok(previous.lock.signal.aborted && previous.lock.signal.reason instanceof LockLostError);

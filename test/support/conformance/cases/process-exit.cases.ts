@@ -19,7 +19,7 @@ export const processExitCases: LockCase[] = [
     assertFinishesAndExits(context, { method: 'run', usesClose: true }),
   ),
 
-  defineSingleCase('a process continues after close has released many locks, and exits', (context) =>
+  defineSingleCase('a process continues after close has waited for many releases, and exits', (context) =>
     assertFinishesAndExits(context, { method: 'acquire', usesClose: true }),
   ),
 
