@@ -139,7 +139,7 @@ function describeUser({ ip, socket, user }: FrameworkRequest): string {
   const identifier = [username, email, name, id, sub].find(
     (value) => typeof value === 'string' || typeof value === 'number',
   );
-  return `${identifier === undefined ? 'a user' : JSON.stringify(identifier)} at ${ip ?? socket.remoteAddress}`;
+  return `${identifier === undefined ? 'a user' : JSON.stringify(identifier)} at ${ip ?? socket?.remoteAddress}`;
 }
 
 /** Sends a response with the security headers, bypassing Express or Fastify. */

@@ -104,6 +104,8 @@ export function Locked(key: unknown, options: LockedOptions<OnBusy, LockSignal> 
       originalMethod: method,
       service,
       transaction,
+      fixedKeys: typeof declaredOptions.keys === 'function' ? [] : declaredOptions.keys,
+      isReentrant: declaredOptions.options.reentrant === true,
       configError,
     };
     addLockDeclaration(target, declaration, { key, options, service });

@@ -6,11 +6,13 @@ import { isQueueListener } from '../interop/bull.adapter.js';
 import { hasOnlyUnknownHosts } from '../interop/nestjs-cls.adapter.js';
 import { describeUnsupportedCron, hasSchedule } from '../interop/schedule.adapter.js';
 import { GATEWAY_HOOKS, isGateway } from '../interop/websockets.adapter.js';
+import { findMethod } from '../interop/wrap-method.util.js';
 import { describeMissingService, getInjectionAdvice, hasLockService } from '../invocation/inject-lock-service.util.js';
 import { getLockDeclarations, type LockDeclaration } from '../invocation/locked-metadata.util.js';
 import { captureConfigError } from '../invocation/resolve-invocation.js';
 import { getLockModules, type ImportedLockModule } from '../lock-modules.util.js';
 import { ScheduledJob } from '../scheduling/scheduled-job.js';
+import { isSameProvider } from '../utils/provider-map.js';
 import { describeLockInTransaction, findLocksInTransactions } from './find-locks-in-transactions.js';
 
 /** One lock decorator of a provider or controller. A method with two lock decorators has two usages. */
@@ -81,10 +83,12 @@ function* getModuleErrors(lockModules: readonly ImportedLockModule[]): Iterable<
       yield `LockModule '${name}' depends on a request-scoped provider, so each request would get its own locks. Inject only singletons into its options.`;
     const { backend } = module.options;
     const others = lockModules.filter((other) => other !== module && other.name === name);
-    if (others.some(({ options }) => backend === undefined || options.backend !== backend))
+    if (others.some(({ options }) => !backend || !options.backend || !isSameProvider(options.backend, backend)))
       yield `LockModule '${name}' is imported twice with different backends, so their locks do not exclude each other. Import it once in the root module, or give the second one another name.`;
   }
-  const responseFactories = new Set(lockModules.flatMap(({ options }) => options.errorResponseFactory ?? []));
+  const responseFactories = new Set(
+    lockModules.flatMap(({ options }) => findMethod(options, 'errorResponseFactory') ?? []),
+  );
   if (responseFactories.size > 1)
     yield 'Several LockModules set errorResponseFactory. Set it in one of them, because it applies to the whole application.';
 }
@@ -159,7 +163,7 @@ function getOverrideWarnings({ declaration, overriddenIn }: DecoratorUsage): str
  * job is named after the subclass.
  */
 function getDefaultJobName({ declaration, instance }: DecoratorUsage): string | undefined {
-  return declaration.isNamedByClass && instance
+  return declaration.isNamedByClass?.() && instance
     ? `${instance.constructor.name}.${String(declaration.name)}`
     : undefined;
 }
@@ -175,7 +179,7 @@ export function getEffectiveUsages(usages: readonly DecoratorUsage[]): InstanceU
     const { kind, name, isOnOneInstance } = declaration;
     if (instance === undefined || (kind !== 'job' && kind !== 'leader')) continue;
     const replacesUsage = (other: InstanceUsage): boolean =>
-      other.instance === instance &&
+      isSameProvider(other.instance, instance) &&
       other.declaration.kind === kind &&
       other.declaration.name === name &&
       other.declaration.isOnOneInstance === isOnOneInstance;
@@ -196,11 +200,27 @@ function* getKeyErrors(usages: readonly InstanceUsage[]): Iterable<string> {
       continue;
     }
     const key = getKey(usage.instance);
+    if (kind === 'job' && !isOnOneInstance) yield* getNestedKeyErrors(key, usage);
     const group = JSON.stringify([kind, isOnOneInstance, service, key]);
     const others = usagesByKey.get(group) ?? [];
     yield* others.flatMap((other) => describeSharedKey(key, other, usage) ?? []);
     usagesByKey.set(group, [...others, usage]);
   }
+}
+
+/** Returns an error if a `@Locked` beside this `@WithoutOverlapping` locks its key again, which fails each call. */
+function getNestedKeyErrors(key: string, { declaration, type }: InstanceUsage): string[] {
+  // The decorators of a method are listed from the bottom to the top.
+  const stack = getLockDeclarations(findMethod(type.prototype, declaration.name) ?? {});
+  const position = stack.indexOf(declaration);
+  const isConflict = ({ fixedKeys = [], isReentrant, service }: LockDeclaration, index: number): boolean =>
+    service === declaration.service && fixedKeys.includes(key) && !(isReentrant && index < position);
+  if (position === -1 || !stack.some(isConflict)) return [];
+  return [
+    `${declaration.operation} locks ${quote(key)} twice, with @Locked and with @WithoutOverlapping, whose default key ` +
+      'is that of the job. Remove that key from @Locked to skip a tick while the key is busy, or give ' +
+      '@WithoutOverlapping another key to wait for it.',
+  ];
 }
 
 /**
@@ -210,7 +230,7 @@ function* getKeyErrors(usages: readonly InstanceUsage[]): Iterable<string> {
 function describeSharedKey(key: string, first: InstanceUsage, second: InstanceUsage): string | undefined {
   const { name } = first.type;
   const { kind, isOnOneInstance, isNamedByClass } = first.declaration;
-  if (first.type === second.type && first.instance !== second.instance) {
+  if (first.type === second.type && !isSameProvider(first.instance, second.instance)) {
     const keyFunction = `(self: ${name}) => \`${key}:\${self.target}\``;
     const [effect, example] =
       kind === 'leader'
@@ -221,7 +241,7 @@ function describeSharedKey(key: string, first: InstanceUsage, second: InstanceUs
       `or make the key depend on the instance, as in ${example}.`
     );
   }
-  if (isNamedByClass && second.declaration.isNamedByClass)
+  if (isNamedByClass?.() && second.declaration.isNamedByClass?.())
     return `Two classes have a job with the key ${key}. Set another key in one of them.`;
   if (kind === 'leader') {
     return (

@@ -7,7 +7,7 @@ import {
   type OnApplicationBootstrap,
   type Type,
 } from '@nestjs/common';
-import { concatAll, defer, lastValueFrom, map, mergeMap, Observable, of } from 'rxjs';
+import { concatAll, defer, lastValueFrom, map, mergeMap, Observable, type ObservableInput } from 'rxjs';
 import type { LockKeys } from '../core/api/lock-options.interface.js';
 import { ClientConnection } from '../invocation/client-connection.js';
 import { injectLockService } from '../invocation/inject-lock-service.util.js';
@@ -34,8 +34,8 @@ import { callHandlerInScope } from './wrap-route-handlers.js';
  *
  * The lock is held until the handler's promise, Observable or streamed response has finished. If an inner interceptor
  * emits a promise, the lock is held until that promise has settled, and its result is passed on. If an HTTP client
- * disconnects while its request waits for the lock, the handler does not run. If a timeout interceptor abandons a
- * handler that is already running, the lock is held until the handler has finished. The exception is a handler that
+ * disconnects during the wait or during an upload before the handler, the handler does not run. If an interceptor
+ * abandons a running handler, the lock is held until the handler has finished. The exception is a handler that
  * declares an Observable as its return type: it is unsubscribed, which releases the lock immediately. A result that is
  * not an Observable or a stream is passed on after the lock has been released.
  *
@@ -81,8 +81,9 @@ export function LockInterceptor(
         ...getClientAndInput(context),
       };
       const callHandler = (scope: StreamScope, onPlainResult?: () => void) =>
-        callHandlerInScope({ handler, operation: invocation.operation, scope, onPlainResult }, () =>
-          next.handle(),
+        callHandlerInScope(
+          { handler, operation: invocation.operation, client: invocation.client, scope, onPlainResult },
+          () => next.handle(),
         ).pipe(
           map((value) => awaitInScope(scope, value)),
           concatAll(),
@@ -109,8 +110,8 @@ export function LockInterceptor(
 }
 
 /** Returns the result of a promise, and keeps the scope open for it. Nest would await it only after the release. */
-function awaitInScope(scope: StreamScope, value: unknown): Observable<unknown> | Promise<unknown> {
-  if (!hasMethod(value, 'then')) return of(value);
+function awaitInScope(scope: StreamScope, value: unknown): ObservableInput<unknown> {
+  if (!hasMethod(value, 'then')) return [value];
   const promise = Promise.resolve(value);
   scope.holdUntilSettled(promise);
   return promise;

@@ -2,6 +2,7 @@ import 'reflect-metadata';
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { Logger, Req, type Type } from '@nestjs/common';
 import type { ModulesContainer } from '@nestjs/core';
+import { EMPTY, filter, mergeMap, Observable, takeUntil, throwError } from 'rxjs';
 import { isResolver } from '../interop/graphql.adapter.js';
 import type { MethodWrapping } from '../interop/method-wrapping.interface.js';
 import { getInterceptors, isSseHandler } from '../interop/nest-core.adapter.js';
@@ -11,7 +12,7 @@ import { type Method, walkPrototypeChain } from '../interop/wrap-method.util.js'
 import { ClientConnection, type HttpRequest } from '../invocation/client-connection.js';
 import { getLockDeclarations, getLockedMetadata } from '../invocation/locked-metadata.util.js';
 import type { StreamScope } from '../invocation/stream-scope.js';
-import { isStream } from '../invocation/wrap-stream.js';
+import { isRealObservable, isStream } from '../invocation/wrap-stream.js';
 
 /** A call of a handler by a LockInterceptor. */
 interface HandlerCall {
@@ -20,15 +21,29 @@ interface HandlerCall {
   readonly operation: string;
   /** The scope of the lock. */
   readonly scope: StreamScope;
+  readonly client: ClientConnection | undefined;
   /** Called when the handler has returned or resolved with a value that is not an Observable or another stream. */
   readonly onPlainResult?: (() => void) | undefined;
 }
 
+interface TrackedCall extends HandlerCall {
+  hasStarted: boolean;
+}
+
+/** Identifies a wrapper of `trackHandler`. */
+interface HandlerTracker {
+  /** How often the handler has begun outside the async context of its call, so that no call knows of that start. */
+  unknownStartCount: number;
+}
+
 const logger = new Logger('LockModule');
 /** The calls that LockInterceptors are making in this async context. */
-const handlerCallStorage = new AsyncLocalStorage<readonly HandlerCall[]>();
-/** The wrappers that `trackHandler` has created. */
-const trackedHandlers = new WeakSet<object>();
+const handlerCallStorage = new AsyncLocalStorage<readonly TrackedCall[]>();
+/**
+ * The metadata with the HandlerTracker of a wrapper. Nest may see only a copy of the wrapper, with the same
+ * metadata, because its option `instrument` replaces each controller with a Proxy.
+ */
+const TRACKING_METADATA = Symbol('nestjs-locked:tracking');
 /** The handlers without such a wrapper for which a warning has been logged. */
 const reportedHandlers = new WeakSet<object>();
 
@@ -65,7 +80,6 @@ export function getHandlerWrappings(
       (hasGlobalInterceptor && (isController || isGateway(modules, type) || isResolver(type, method)));
     if (isSseHandler(method) && getLockedMetadata(method).length > 0)
       wrappings.push({ name, purpose: 'client', isCoveredByClass, wrap: addClientConnectionArgument(classMethod) });
-    // `trackHandler` must be applied last, because its wrapper compares itself with `context.getHandler()`.
     if (isCoveredByClass || hasInterceptor(method))
       wrappings.push({ name, purpose: 'track', isCoveredByClass, wrap: trackHandler });
   }
@@ -76,16 +90,39 @@ export function getHandlerWrappings(
  * Calls `next`, and keeps the scope open until the route handler has finished. This matters if an inner interceptor
  * abandons the handler, for example after a timeout, because the handler keeps running. If the scope closes before the
  * handler is called, the handler does not run.
+ *
+ * The returned Observable fails if the client cancels an upload before the handler begins, because an inner interceptor
+ * may wait forever for the rest of it.
  */
-export function callHandlerInScope<T>(call: HandlerCall, next: () => T): T {
-  if (!trackedHandlers.has(call.handler) && !reportedHandlers.has(call.handler)) {
-    reportedHandlers.add(call.handler);
-    logger.warn(
-      `${call.operation}: LockModule has not found this handler at startup. If another interceptor abandons the ` +
-        'handler, for example after a timeout, the lock is released while it still runs. Use @Locked on the handler.',
-    );
+export function callHandlerInScope(call: HandlerCall, next: () => Observable<unknown>): Observable<unknown> {
+  const { client, handler } = call;
+  const tracker = getTracker(handler);
+  if (tracker === undefined) {
+    warnUntracked(call);
+    return next();
   }
-  return handlerCallStorage.run([...(handlerCallStorage.getStore() ?? []), call], next);
+  const { unknownStartCount } = tracker;
+  const tracked: TrackedCall = { ...call, hasStarted: false };
+  const values = handlerCallStorage.run([...(handlerCallStorage.getStore() ?? []), tracked], next);
+  if (!client?.isUploading) return values;
+  const leftEarly = client.watchDisconnect().pipe(
+    filter(() => client.isUploading && !tracked.hasStarted && tracker.unknownStartCount === unknownStartCount),
+    mergeMap((error) => throwError(() => error)),
+  );
+  return values.pipe(takeUntil(leftEarly));
+}
+
+function warnUntracked({ handler, operation }: HandlerCall): void {
+  if (reportedHandlers.has(handler)) return;
+  reportedHandlers.add(handler);
+  logger.warn(
+    `${operation}: LockModule has not found this handler at startup. If another interceptor abandons the ` +
+      'handler, for example after a timeout, the lock is released while it still runs. Use @Locked on the handler.',
+  );
+}
+
+function getTracker(handler: object): HandlerTracker | undefined {
+  return Reflect.getMetadata(TRACKING_METADATA, handler);
 }
 
 /** Returns whether a class or an instance is a LockInterceptor, or extends one. */
@@ -99,8 +136,12 @@ function isLockInterceptor(interceptor: object | undefined): boolean {
 /** Wraps a handler so that the scopes of its LockInterceptors stay open until its promise has settled. */
 function trackHandler(method: Method): Method {
   const wrapper: Method = function (...args) {
-    const calls = (handlerCallStorage.getStore() ?? []).filter(({ handler }) => handler === wrapper);
+    // The metadata may have been replaced with that of a wrapper in the class.
+    const tracker = getTracker(wrapper);
+    const calls = (handlerCallStorage.getStore() ?? []).filter(({ handler }) => getTracker(handler) === tracker);
     for (const { scope } of calls) scope.assertOpen();
+    if (tracker !== undefined && calls.every(({ hasStarted }) => hasStarted)) tracker.unknownStartCount += 1;
+    for (const call of calls) call.hasStarted = true;
     const result = method.apply(this, args);
     for (const { scope, onPlainResult } of calls) {
       scope.holdUntilSettled(result);
@@ -110,13 +151,14 @@ function trackHandler(method: Method): Method {
     }
     return result;
   };
-  trackedHandlers.add(wrapper);
+  Reflect.defineMetadata(TRACKING_METADATA, { unknownStartCount: 0 } satisfies HandlerTracker, wrapper);
   return wrapper;
 }
 
 /**
  * Makes Nest pass the request to an `@Sse` method as an additional argument, so that `@Locked` can stop waiting when
- * the client disconnects. Nest itself does not cancel an async method in that case.
+ * the client disconnects. Nest itself does not cancel an async method in that case, and some versions subscribe to
+ * its result although the client has left. So such a result is discarded.
  *
  * An interceptor cannot pass the request instead: the response would start before the lock is acquired, so its status
  * could not be 423.
@@ -131,9 +173,19 @@ function addClientConnectionArgument({ prototype, name, method }: ClassMethod): 
     function (...args) {
       const request = args[length] as HttpRequest | undefined;
       // There is no request if the application calls the method directly.
-      return lockedMethod.apply(
-        this,
-        request === undefined ? args : [...args.slice(0, length), new ClientConnection(request)],
-      );
+      if (request === undefined) return lockedMethod.apply(this, args);
+      const client = new ClientConnection(request);
+      const result = lockedMethod.apply(this, [...args.slice(0, length), client]);
+      if (!(result instanceof Promise)) return result;
+      return result.then((events) => (client.isClosed && isRealObservable(events) ? discard(events) : events));
     };
+}
+
+/** Releases the lock of a returned Observable. The subscriber is already closed, so the source does not start. */
+function discard(events: Observable<unknown>): Observable<never> {
+  new Observable((subscriber) => {
+    subscriber.complete();
+    events.subscribe(subscriber);
+  }).subscribe();
+  return EMPTY;
 }

@@ -25,7 +25,10 @@ export function mayBeTypeOrmTransaction(wrapper: unknown): boolean {
 }
 
 function isTransactionalDataSource(instance: unknown): boolean {
-  // Skip proxies, because their traps may throw outside of a request.
-  if (typeof instance !== 'object' || instance === null || types.isProxy(instance)) return false;
-  return Object.hasOwn(instance, DATA_SOURCE_NAME_PROPERTY);
+  try {
+    return Object.hasOwn(Object(instance), DATA_SOURCE_NAME_PROPERTY);
+  } catch {
+    // The provider is a Proxy whose traps work only inside a request.
+    return false;
+  }
 }

@@ -13,8 +13,8 @@ const wrappedMethods = new WeakMap<object, { readonly original: Method; readonly
  * stays unchanged. Call this function before Nest reads the method.
  */
 export function wrapMethod(target: object, name: string, purpose: string, wrap: (method: Method) => Method): void {
-  const method = Reflect.get(target, name) as Method;
-  if (typeof method !== 'function') return;
+  const method = findMethod(target, name);
+  if (method === undefined) return;
   const isOwn = Object.hasOwn(target, name);
   const purposes = (isOwn ? wrappedMethods.get(method)?.purposes : undefined) ?? [];
   if (purposes.includes(purpose)) return;
@@ -22,6 +22,13 @@ export function wrapMethod(target: object, name: string, purpose: string, wrap: 
   copyMethodMetadata(wrapper, method);
   wrappedMethods.set(wrapper, { original: unwrapMethod(method), purposes: [...purposes, purpose] });
   Object.defineProperty(target, name, { value: wrapper, writable: true, configurable: true });
+}
+
+/** Returns an own or inherited method itself. Reading it from an instrumented provider would return a bound copy. */
+export function findMethod(target: object, name: string | symbol): Method | undefined {
+  const owner = walkPrototypeChain(target).find((object) => Object.hasOwn(object, name)) ?? target;
+  const value: unknown = Object.getOwnPropertyDescriptor(owner, name)?.value ?? Reflect.get(target, name);
+  return typeof value === 'function' ? (value as Method) : undefined;
 }
 
 /** Returns a method without the wrappers of `wrapMethod`. */

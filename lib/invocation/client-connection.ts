@@ -1,10 +1,13 @@
 import { HttpException } from '@nestjs/common';
+import { Observable } from 'rxjs';
 
-/** The socket of an HTTP/1 request, or the stream of an HTTP/2 request. */
+/** The socket of an HTTP/1 request, the stream of an HTTP/2 request, or the plain object of a serverless adapter. */
 interface Connection {
   readonly destroyed?: boolean;
-  once(event: 'close', listener: () => void): unknown;
-  removeListener(event: 'close', listener: () => void): unknown;
+  /** Whether an HTTP/2 request has no body. */
+  readonly endAfterHeaders?: boolean;
+  once?(event: 'close', listener: () => void): unknown;
+  removeListener?(event: 'close', listener: () => void): unknown;
 }
 
 /** An Express or Fastify request. Fastify keeps the underlying Node.js request in `raw`. */
@@ -12,18 +15,33 @@ export interface HttpRequest {
   readonly raw?: HttpRequest;
   readonly stream?: Connection;
   readonly socket?: Connection;
+  readonly headers?: Readonly<Record<string, unknown>>;
+  readonly readableEnded?: boolean;
 }
 
 /** The status that nginx logs for a request whose client has disconnected. */
 const CLIENT_CLOSED_REQUEST = 499;
 
-/** The connection of an HTTP request. The client may close it while the request waits for its lock. */
+/** The connection of an HTTP request. The client may close it at any time. */
 export class ClientConnection {
+  private readonly request: HttpRequest;
   private readonly connection: Connection | undefined;
 
   constructor(request: HttpRequest) {
-    const { stream, socket } = request.raw ?? request;
-    this.connection = stream ?? socket;
+    this.request = request.raw ?? request;
+    this.connection = this.request.stream ?? this.request.socket;
+  }
+
+  /** Whether the request has a body that the application has not read to its end. */
+  get isUploading(): boolean {
+    const { headers = {}, readableEnded, stream } = this.request;
+    const hasBody =
+      Number(headers['content-length']) > 0 || 'transfer-encoding' in headers || stream?.endAfterHeaders === false;
+    return hasBody && readableEnded === false;
+  }
+
+  get isClosed(): boolean {
+    return this.connection?.destroyed === true;
   }
 
   /**
@@ -35,8 +53,13 @@ export class ClientConnection {
     const { connection } = this;
     // Use an HttpException, because Nest would log any other error.
     const onClose = (): void => abort(new HttpException('The client closed the request', CLIENT_CLOSED_REQUEST));
-    if (connection?.destroyed) onClose();
-    else connection?.once('close', onClose);
-    return () => connection?.removeListener('close', onClose);
+    if (this.isClosed) onClose();
+    else connection?.once?.('close', onClose);
+    return () => connection?.removeListener?.('close', onClose);
+  }
+
+  /** Works like `onDisconnect`, and emits the error. */
+  watchDisconnect(): Observable<HttpException> {
+    return new Observable((subscriber) => this.onDisconnect((reason) => subscriber.next(reason)));
   }
 }

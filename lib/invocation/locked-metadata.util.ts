@@ -44,10 +44,14 @@ export interface LockDeclaration {
   readonly service: string;
   /** Whether the decorator has the option `transaction: true`. */
   readonly transaction?: boolean;
+  /** The keys of a `@Locked` that does not compute them for each call. */
+  readonly fixedKeys?: readonly string[];
+  /** Whether a `@Locked` has the option `reentrant: true`. */
+  readonly isReentrant?: boolean;
   /** Returns the key of a job or a leader for an instance. It throws LockConfigError if the key is invalid. */
   readonly getKey?: (instance: object) => string;
-  /** Whether the method is a job without a `key` option. In that case, the job is named after its class and method. */
-  readonly isNamedByClass?: boolean;
+  /** Returns whether the method is a job without a key. In that case, the job is named after its class and method. */
+  readonly isNamedByClass?: () => boolean;
   /** Whether the decorator is `@OnOneInstance`, which reads each job's scheduled run times from `@nestjs/schedule`. */
   readonly isOnOneInstance?: boolean;
   /** The error for an invalid key or option, or undefined if all are valid. */

@@ -1,4 +1,4 @@
-import { defer, isObservable, Observable, of } from 'rxjs';
+import { defer, from, Observable } from 'rxjs';
 import type { Lock } from '../core/api/lock.interface.js';
 import { LockConfigError } from '../errors/lock-config.error.js';
 import { onAbort } from '../utils/abort.js';
@@ -6,7 +6,7 @@ import type { ClientConnection } from './client-connection.js';
 import { type Invocation, resolveInvocation } from './resolve-invocation.js';
 import { type LockedCall, runLocked } from './run-locked.js';
 import { StreamScope } from './stream-scope.js';
-import { isAsyncIterable, isStream, wrapStream } from './wrap-stream.js';
+import { isAsyncIterable, isObservablePrototype, isRealObservable, isStream, wrapStream } from './wrap-stream.js';
 
 /**
  * The work that runs under the lock. `getScope` returns the scope that can keep the lock held after the work has
@@ -101,7 +101,8 @@ export function runAsObservable(invocation: Invocation, body: Body): Observable<
 
 /** Returns the value if it is an Observable, otherwise an Observable that emits it. */
 export function toObservable(value: unknown): Observable<unknown> {
-  return isObservable(value) ? value : of(value);
+  // `of` would take a value with a method `schedule` for a scheduler.
+  return isRealObservable(value) ? value : from([value]);
 }
 
 /**
@@ -154,7 +155,7 @@ export function selectResultHandler(operation: string, method: object, returnTyp
   if (functionKind === 'AsyncGeneratorFunction') return runAsGenerator;
   if (functionKind !== 'GeneratorFunction') {
     if (typeof returnType !== 'function' || returnType === Object || hasMethod(returnType, 'then')) return runAsPromise;
-    if (hasMethod(returnType, 'subscribe')) return runAsObservable;
+    if (isObservablePrototype(returnType.prototype)) return runAsObservable;
   }
   throw new LockConfigError(
     returnType === Function

@@ -1,27 +1,44 @@
 import { finished, Readable } from 'node:stream';
 import { ReadableStream, TransformStream } from 'node:stream/web';
 import { StreamableFile } from '@nestjs/common';
-import { EMPTY, fromEvent, isObservable, map, NEVER, Observable, takeUntil } from 'rxjs';
+import { EMPTY, fromEvent, map, NEVER, Observable, takeUntil } from 'rxjs';
+import { hasMethod } from '../utils/validate-options.js';
+import { destroyWithDestination } from './destroy-with-destination.js';
 import { ignoreErrors, type StreamScope } from './stream-scope.js';
 
 type Step = IteratorResult<unknown, unknown>;
 type WrappedIterator = AsyncGenerator<unknown, unknown, unknown>;
+
+/** Only an automatic mock claims to have this property. */
+const UNKNOWN_PROPERTY = Symbol('unknown');
 
 /**
  * Makes a stream keep the scope open, and thus the lock held, until the stream has ended. Returns the stream itself or
  * a wrapper with the same interface. A value that is not a stream is returned unchanged.
  */
 export function wrapStream(scope: StreamScope, value: unknown): unknown {
-  return isObservable(value) ? wrapObservable(scope, value) : wrapUnlessObservable(scope, value);
+  return isRealObservable(value) ? wrapObservable(scope, value) : wrapUnlessObservable(scope, value);
 }
 
 /** Returns whether a value is read over time: an Observable, a StreamableFile, a stream or another async iterable. */
 export function isStream(value: unknown): boolean {
-  return isObservable(value) || value instanceof StreamableFile || isAsyncIterable(value);
+  return isRealObservable(value) || value instanceof StreamableFile || isAsyncIterable(value);
+}
+
+/**
+ * Returns whether a value is an Observable of any copy of RxJS. Unlike `isObservable` of RxJS, it asks the class and
+ * not the value, because an automatic mock has every method.
+ */
+export function isRealObservable(value: unknown): value is Observable<unknown> {
+  return typeof value === 'object' && value !== null && isObservablePrototype(Object.getPrototypeOf(value));
+}
+
+export function isObservablePrototype(prototype: unknown): boolean {
+  return hasMethod(prototype, 'subscribe') && hasMethod(prototype, 'lift') && hasMethod(prototype, 'pipe');
 }
 
 export function isAsyncIterable(value: unknown): value is AsyncIterable<unknown> {
-  return typeof value === 'object' && value !== null && Symbol.asyncIterator in value;
+  return typeof value === 'object' && value !== null && Symbol.asyncIterator in value && !(UNKNOWN_PROPERTY in value);
 }
 
 /**
@@ -72,7 +89,7 @@ function wrapObservable(scope: StreamScope, source: Observable<unknown>): Observ
 
 /**
  * Keeps the scope open until a Node.js stream has ended. Destroys the stream if nothing starts to read it within
- * `READER_TIMEOUT_MS`, or if `lossSignal` aborts.
+ * `READER_TIMEOUT_MS`, if its last destination is gone, or if `lossSignal` aborts.
  */
 function trackReadable(scope: StreamScope, stream: Readable): void {
   const endStream = scope.addStream();
@@ -86,6 +103,7 @@ function trackReadable(scope: StreamScope, stream: Readable): void {
   };
   const cancelTimeout = scope.startReaderTimeout((reason) => hasReader() || stream.destroy(reason));
   scope.lossSignal?.addEventListener('abort', destroy, { once: true });
+  destroyWithDestination(stream);
   // `finished` also adds an error listener. Without that listener, a lost lock would crash the process if the stream
   // has no reader.
   finished(stream, { writable: false }, () => {
@@ -99,7 +117,13 @@ function trackReadable(scope: StreamScope, stream: Readable): void {
 function wrapWebStream(scope: StreamScope, stream: ReadableStream): ReadableStream {
   const { lossSignal } = scope;
   const source = stream.pipeThrough(new TransformStream(), lossSignal === undefined ? {} : { signal: lossSignal });
-  return ReadableStream.from(wrapIterator(scope, source[Symbol.asyncIterator]()));
+  // The iterator of the stream itself would delay a cancellation until the next chunk arrives.
+  const reader = source.getReader();
+  const iterator: AsyncIterator<unknown, unknown> = {
+    next: () => reader.read().then(({ done, value }): Step => ({ done, value })),
+    return: (reason) => reader.cancel(reason).then(() => ({ done: true, value: reason })),
+  };
+  return ReadableStream.from(wrapIterator(scope, iterator));
 }
 
 /** Returns an async iterable with the same items. It keeps the scope open until its first iteration has ended. */
@@ -112,7 +136,7 @@ function wrapIterable(scope: StreamScope, iterable: AsyncIterable<unknown>): Asy
     get(target, property) {
       if (Object.hasOwn(wrapped, property)) return Reflect.get(wrapped, property) as unknown;
       const value: unknown = Reflect.get(target, property, target);
-      if (typeof value !== 'function') return value;
+      if (typeof value !== 'function' || property === 'constructor') return value;
       return (...args: unknown[]) => {
         const result: unknown = scope.runInLockContext(() => Reflect.apply(value, target, args));
         // Chainable methods, such as `limit` of a cursor, must return the proxy instead of the original.

@@ -1,5 +1,6 @@
 import { LockConfigError } from '../errors/lock-config.error.js';
 import { normalizeComputedKeys } from '../invocation/resolve-invocation.js';
+import { ProviderMap } from '../utils/provider-map.js';
 import { createInvalidOptionError } from '../utils/validate-options.js';
 
 /**
@@ -19,7 +20,7 @@ export type ProviderKey<Provider> = string | ((provider: Provider) => string);
  */
 export function createKeyResolver(key: ProviderKey<never>): (instance: object) => string {
   if (typeof key !== 'function') return () => key;
-  const keys = new WeakMap<object, string>();
+  const keys = new ProviderMap<string>();
   return (instance) => {
     const resolved = keys.get(instance) ?? callKeyFunction(key, instance);
     keys.set(instance, resolved);

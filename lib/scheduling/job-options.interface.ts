@@ -4,7 +4,7 @@ import type { ProviderKey } from './create-key-resolver.js';
 export interface JobOptions<Provider = unknown> {
   /**
    * The key of the job, which must be the same in all replicas. Default: the names of the class and the method, such
-   * as `'Reports.send'`.
+   * as `'Reports.send'`. The default of `@WithoutOverlapping` is the key of `@OnOneInstance`, if the method has one.
    */
   readonly key?: ProviderKey<Provider> | undefined;
   /** The name of the LockModule that provides the locks. Default: `'default'`. */

@@ -15,12 +15,14 @@ const logger = new Logger('LockModule');
 export class OverlapGuard {
   private readonly skipMonitor: SkipMonitor;
 
+  /** @param job The name of the job in the log and in events. */
   constructor(
     private readonly locks: LockManager,
     private readonly key: string,
     private readonly operation: string,
+    job = key,
   ) {
-    this.skipMonitor = new SkipMonitor(locks, { name: key, operation }, logger);
+    this.skipMonitor = new SkipMonitor(locks, { name: job, operation }, logger);
     jobOperations.add(operation);
   }
 

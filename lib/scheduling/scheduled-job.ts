@@ -8,8 +8,10 @@ import { injectLockService } from '../invocation/inject-lock-service.util.js';
 import { addLockDeclaration, getLockDeclarations, type LockDeclaration } from '../invocation/locked-metadata.util.js';
 import { captureConfigError } from '../invocation/resolve-invocation.js';
 import { getCurrentRun, type Job, type Run } from '../jobs/engine/job.js';
+import { getCompletionKey } from '../jobs/records/job-record.js';
 import { runsBackgroundTasks } from '../lock-modules.util.js';
 import { DEFAULT_MODULE_NAME } from '../lock.constants.js';
+import { ProviderMap } from '../utils/provider-map.js';
 import { type OptionRule, validateOptions } from '../utils/validate-options.js';
 import { createKeyResolver } from './create-key-resolver.js';
 import type { JobOptions, OnOneInstanceOptions } from './job-options.interface.js';
@@ -27,7 +29,7 @@ interface DecoratorConfig extends OnOneInstanceOptions<never> {
 const logger = new Logger('LockModule');
 
 /** The methods with `@OnOneInstance` of each provider instance, by their names. */
-const jobsByInstance = new WeakMap<object, Map<string | symbol, ScheduledJob>>();
+const jobsByInstance = new ProviderMap<Map<string | symbol, ScheduledJob>>();
 
 /** A decorator for methods that return nothing or a promise. */
 export type JobDecorator = <Method extends (...args: never[]) => PromiseLike<unknown> | void>(
@@ -83,9 +85,14 @@ export function createOnOneInstanceDecorator(options: OnOneInstanceOptions<never
  */
 export function createWithoutOverlappingDecorator(options: JobOptions<never>): JobDecorator {
   return (target, name, descriptor: PropertyDescriptor) => {
-    const { config, declaration } = describeDecorator(target, name, options, WITHOUT_OVERLAPPING_RULES);
+    // The search is delayed, because an `@OnOneInstance` above this decorator has not been applied yet.
+    const findJob = (): LockDeclaration | undefined =>
+      walkPrototypeChain(target)
+        .flatMap(getLockDeclarations)
+        .find((each) => each.isOnOneInstance && each.name === name);
+    const { config, declaration } = describeDecorator(target, name, options, WITHOUT_OVERLAPPING_RULES, findJob);
     const method = descriptor.value as Method;
-    const guards = new WeakMap<object, OverlapGuard>();
+    const guards = new ProviderMap<OverlapGuard>();
     const wrapper = async function (this: object, ...args: unknown[]): Promise<unknown> {
       const guard =
         guards.get(this) ??
@@ -99,19 +106,26 @@ export function createWithoutOverlappingDecorator(options: JobOptions<never>): J
   };
 }
 
-/** Does what both decorators have in common. Invalid options are reported when the application starts. */
+/**
+ * Does what both decorators have in common. Invalid options are reported when the application starts.
+ *
+ * @param findJob Returns the decorator whose key applies if the options have none.
+ */
 function describeDecorator(
   target: object,
   name: string | symbol,
   options: OnOneInstanceOptions<never>,
   rules: Record<string, OptionRule>,
+  findJob?: () => LockDeclaration | undefined,
 ): { readonly config: DecoratorConfig; readonly declaration: Omit<LockDeclaration, 'method'> } {
   const operation = getOperation(target, name);
   const optionsError = captureConfigError(operation, () => validateOptions(options, rules));
   const { key, service = DEFAULT_MODULE_NAME } = optionsError === undefined ? options : {};
   const configError =
     optionsError ?? (typeof key === 'string' ? captureConfigError(operation, () => validateJobKey(key)) : undefined);
-  const resolveKey = key === undefined ? (instance: object) => getOperation(instance, name) : createKeyResolver(key);
+  const getDefaultKey = (instance: object): string => findJob?.()?.getKey?.(instance) ?? getOperation(instance, name);
+  const isNamedByClass = (): boolean => key === undefined && (findJob?.()?.isNamedByClass?.() ?? true);
+  const resolveKey = key === undefined ? getDefaultKey : createKeyResolver(key);
   const getKey = (instance: object): string => {
     const jobName = resolveKey(instance);
     validateJobKey(jobName);
@@ -120,7 +134,7 @@ function describeDecorator(
   watchInstances(target);
   return {
     config: { ...options, getKey, getLockManager: injectLockService(target, service, operation) },
-    declaration: { kind: 'job', name, operation, service, configError, getKey, isNamedByClass: key === undefined },
+    declaration: { kind: 'job', name, operation, service, configError, getKey, isNamedByClass },
   };
 }
 
@@ -207,16 +221,9 @@ export class ScheduledJob {
     const { config, instance } = this;
     const callMethod = (): unknown => this.method.call(instance, ...args);
     if (this.adapter?.waitsForCompletion !== true) return callMethod();
-    // The method may reach a `@WithoutOverlapping` with the key of the job, which must not find that key locked.
-    const key = config.getKey(instance) + (this.hasWithoutOverlapping() ? ':waitForCompletion' : '');
-    this.overlapGuard ??= new OverlapGuard(config.getLockManager(instance), key, this.operation);
+    const job = config.getKey(instance);
+    this.overlapGuard ??= new OverlapGuard(config.getLockManager(instance), getCompletionKey(job), this.operation, job);
     return this.overlapGuard.run(callMethod, this.currentRun);
-  }
-
-  private hasWithoutOverlapping(): boolean {
-    return walkPrototypeChain(this.instance)
-      .flatMap(getLockDeclarations)
-      .some(({ kind, name, isOnOneInstance }) => kind === 'job' && name === this.name && !isOnOneInstance);
   }
 }
 

@@ -1,5 +1,6 @@
 import type { TransactionOptions } from '../core/api/lock-options.interface.js';
 import { getTransactionContexts, runInTransactionContext } from '../core/handles/transaction-context.js';
+import { ProviderMap } from '../utils/provider-map.js';
 import { hasMethod } from '../utils/validate-options.js';
 import { REFUSALS } from './refusals.js';
 import type { Begin, Requirements, TransactionScope } from './transaction-scope.js';
@@ -55,7 +56,7 @@ type Context<Handle> = { readonly client: object } & (
  * @internal
  */
 export class TransactionRouter<Handle> {
-  private readonly hooked = new WeakSet<object>();
+  private readonly hooked = new ProviderMap<true>();
   /** How many queries of `withoutTransaction` are still waiting although their time limit has passed. */
   private overdueQueries = 0;
 
@@ -96,7 +97,9 @@ export class TransactionRouter<Handle> {
 
   /** Returns true the first time that it is called with an object, so that the object is hooked once. */
   shouldHook(target: object): boolean {
-    return !this.hooked.has(target) && Boolean(this.hooked.add(target));
+    if (this.hooked.has(target)) return false;
+    this.hooked.set(target, true);
+    return true;
   }
 
   /** Routes a statement. `send` must send it in the given transaction, and `fallback` makes the original call. */

@@ -378,7 +378,7 @@ describe('a call without a lock service', () => {
     ['the application has no LockModule', async () => (await startApp({ imports: [OrdersModule] })).get(Orders)],
     [
       'the method is called without its instance',
-      async () => ({ ship: (await startApp({ imports: withLocks })).get(Orders).ship }) as Orders,
+      () => startApp({ imports: withLocks }).then(() => ({ ship: Orders.prototype.ship }) as Orders),
     ],
   ])('rejects if %s', async (_how, find) => {
     const error = await captureError((await find()).ship('1'));

@@ -109,11 +109,13 @@ describe('an object as the option transaction', () => {
 
 describe('the method emit of EventEmitter2', () => {
   it('is wrapped only if a LockModule has the option transactions', async () => {
-    const { emit } = EventEmitter2.prototype;
-    const getEmit = async (...modules: typeof imports): Promise<unknown> =>
-      (await startApp({ imports: [EventEmitterModule.forRoot(), ...modules] })).get(EventEmitter2).emit;
-    expect(await getEmit(LockModule.forRoot(), LockModule.forRoot({ name: 'other', transactions }))).not.toBe(emit);
-    expect(await getEmit(LockModule.forRoot())).toBe(emit);
+    const isWrapped = async (...modules: typeof imports): Promise<boolean> =>
+      Object.hasOwn(
+        (await startApp({ imports: [EventEmitterModule.forRoot(), ...modules] })).get(EventEmitter2),
+        'emit',
+      );
+    expect(await isWrapped(LockModule.forRoot(), LockModule.forRoot({ name: 'other', transactions }))).toBe(true);
+    expect(await isWrapped(LockModule.forRoot())).toBe(false);
   });
 });
 

@@ -25,13 +25,19 @@ export interface OrmSuiteRun {
   readonly urls: readonly string[];
   readonly folder?: string;
   readonly node?: string;
+  /** See orms/instrumentation.mjs. */
+  readonly observe?: 'traced' | 'untraced';
 }
 
 /** Runs a suite, and expects that all of its cases pass on each database in each mode. */
 export async function expectOrmSuitePasses(run: OrmSuiteRun): Promise<void> {
   const { suite, orm, modes, redisUrl, urls, folder = ORM_SUITES_FOLDER, node = process.execPath } = run;
   const args = [`${suite}-suite.mjs`, orm, modes.join(), redisUrl, ...urls];
-  const { stdout } = await promisify(execFile)(node, args, { cwd: folder, timeout: 400_000 });
+  const { stdout } = await promisify(execFile)(node, args, {
+    cwd: folder,
+    env: { ...process.env, OBSERVE: run.observe },
+    timeout: 400_000,
+  });
   const report = JSON.parse(stdout) as Record<string, Record<string, string>>;
   const results = Object.entries(report).flatMap(([setup, cases]) =>
     Object.entries(cases).map(([name, result]) => ({ setup, name, result })),

@@ -1,4 +1,5 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
+import { isSameProvider } from '../../utils/provider-map.js';
 import type { Lock } from '../api/lock.interface.js';
 import type { LockBackend } from '../contract/lock-backend.interface.js';
 import type { LockHandle } from './lock-handle.js';
@@ -47,7 +48,7 @@ export class LockContext {
   findLock(backend: LockBackend, key: string): LockHandle | undefined {
     for (const context of this.walkOutward()) {
       const { lock } = context;
-      if (context.backend === backend && lock?.keys.includes(key)) return lock;
+      if (lock?.keys.includes(key) && isSameProvider(context.backend, backend)) return lock;
     }
     return undefined;
   }

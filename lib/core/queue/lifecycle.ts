@@ -1,4 +1,5 @@
 import { LockBackendError } from '../../errors/lock-backend.error.js';
+import { ProviderMap } from '../../utils/provider-map.js';
 import type { Timer } from '../../utils/timer-heap.js';
 import type { TransientMap } from '../../utils/transient-map.js';
 import { WaitGroup } from '../../utils/wait-group.js';
@@ -25,7 +26,7 @@ const BLOCKED_THRESHOLD_MS = 50;
  * The number of open lock managers that use each backend. The last one closes the backend, so 0 means that the backend
  * was closed. A backend that was never used has no entry.
  */
-const backendUseCounts = new WeakMap<LockBackend, number>();
+const backendUseCounts = new ProviderMap<number>();
 
 /** Is told what a shutdown does with the locks that are still held. */
 export interface ShutdownListener {

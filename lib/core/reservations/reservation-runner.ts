@@ -4,6 +4,7 @@ import { LockReentrancyError } from '../../errors/lock-reentrancy.error.js';
 import { isLockError } from '../../errors/lock.error.js';
 import { quote } from '../../errors/messages.js';
 import { getRetryDelayMs } from '../../utils/backoff.js';
+import { isSameProvider } from '../../utils/provider-map.js';
 import { retry } from '../../utils/retry.js';
 import type { RunOptions, TransactionRunner } from '../api/lock-options.interface.js';
 import type { Body, Lock } from '../api/lock.interface.js';
@@ -72,7 +73,7 @@ export class ReservationRunner {
       this.transactions?.assertNotInTransaction(key);
     }
     for (const { backend, lock } of transaction ? (context?.walkOutward() ?? []) : []) {
-      if (lock === undefined || backend !== this.runtime.backend || !reservedLocks.has(lock)) continue;
+      if (lock === undefined || !isSameProvider(backend, this.runtime.backend) || !reservedLocks.has(lock)) continue;
       throw new LockConfigError(
         'The transaction of this runWithReservation call would not fence the outer one, which holds ' +
           `${quote(lock.key)}. Pass all reservations to a single call, in one list.`,

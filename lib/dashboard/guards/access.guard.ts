@@ -1,4 +1,3 @@
-import type { IncomingMessage } from 'node:http';
 import { isIP } from 'node:net';
 import {
   type CanActivate,
@@ -76,7 +75,7 @@ export class AccessGuard implements CanActivate, OnApplicationBootstrap {
   }
 }
 
-function assertKnownHost({ headers }: IncomingMessage, hosts: readonly string[]): void {
+function assertKnownHost({ headers }: FrameworkRequest, hosts: readonly string[]): void {
   const name = parseHostName(headers.host ?? String(headers[':authority'] ?? ''));
   const isAlwaysAllowed = name === 'localhost' || name.endsWith('.localhost') || isIP(name) !== 0;
   if (isAlwaysAllowed || hosts.includes(name)) return;

@@ -73,7 +73,8 @@ function getCredentials({ headers }: FrameworkRequest): Buffer | undefined {
 }
 
 /** Also names the address of the connection, because `request.ip` may come from a forged header. */
-function describeAddress({ ip, socket: { remoteAddress } }: FrameworkRequest): string {
+function describeAddress({ ip, socket }: FrameworkRequest): string {
+  const remoteAddress = socket?.remoteAddress;
   return ip === undefined || ip === remoteAddress ? String(remoteAddress) : `${ip.slice(0, 50)} via ${remoteAddress}`;
 }
 

@@ -1,7 +1,9 @@
 import type { IncomingMessage } from 'node:http';
 
 /** An Express or Fastify request. */
-export type FrameworkRequest = IncomingMessage & {
+export type FrameworkRequest = Omit<IncomingMessage, 'socket'> & {
+  /** A serverless adapter may have no socket. */
+  readonly socket?: { readonly remoteAddress?: string | undefined };
   /** Early Nest 10 releases use a version of Fastify that lacks this property and has only `url`. */
   readonly originalUrl?: string;
   readonly body?: unknown;

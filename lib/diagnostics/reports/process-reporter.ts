@@ -11,6 +11,7 @@ import type { FailedCalls, Loss, RecordedLoss } from '../../core/runtime/runtime
 import { describeLeaseExpiry, LockLostError, wasPaused } from '../../errors/lock-lost.error.js';
 import { getMessageWithoutDocsLink, maskUserInfo, quote, withDocsLink } from '../../errors/messages.js';
 import { describeError } from '../../jobs/records/describe-error.js';
+import { isSameProvider } from '../../utils/provider-map.js';
 import { VERSION } from '../../utils/version.js';
 import { ActivityHistory } from './activity-history.js';
 import {
@@ -432,7 +433,7 @@ function getHeldKeys(context: LockContext, backend: LockBackend): readonly strin
   const keys: string[] = [];
   for (const ancestor of context.walkOutward()) {
     const { lock } = ancestor;
-    if (lock === undefined || lock.loss !== undefined || ancestor.backend !== backend) continue;
+    if (lock === undefined || lock.loss !== undefined || !isSameProvider(ancestor.backend, backend)) continue;
     keys.push(...lock.keys.filter((key) => [1, Infinity].includes(lock.getMaxHolders(key))));
   }
   return [...new Set(keys)];

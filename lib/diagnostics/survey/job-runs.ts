@@ -2,6 +2,7 @@ import type { TickOutcome } from '../../core/api/lock-event.interface.js';
 import { parseProcessInfo, type ProcessInfo } from '../../core/api/process-info.js';
 import { getClaimName, type LockBackend } from '../../core/contract/lock-backend.interface.js';
 import {
+  getCompletionKey,
   getRunRecordName,
   HEARTBEAT_TIMEOUT_MS,
   JOB_PREFIX,
@@ -38,7 +39,9 @@ export interface JobSnapshot extends Pick<
 /** A run that is still in progress, and makes its job skip its ticks. */
 export interface SkipSnapshot {
   readonly job: string;
-  /** The name of the run's claim on the key of `@WithoutOverlapping` (see `getClaimName`), if it has one. */
+  /** The key of `@WithoutOverlapping` or of `waitForCompletion`. */
+  readonly key: string;
+  /** The name of the run's claim on that key (see `getClaimName`), if it has one. */
   readonly blockingRunId?: string | undefined;
   /** How many skips the run has caused, as far as the record of the job goes back. */
   readonly count: number;
@@ -123,7 +126,9 @@ async function findSkips(
   const end = finished.findIndex(({ outcome, isReplaced }) => outcome !== 'skipped' || isReplaced);
   const latestSkips = end === -1 ? finished : finished.slice(0, end);
   if (latestSkips.length === 0) return undefined;
-  const [holder] = await backend.inspect(job);
+  const [completionHolder] = await backend.inspect(getCompletionKey(job));
+  const key = completionHolder === undefined ? job : getCompletionKey(job);
+  const holder = completionHolder ?? (await backend.inspect(job))[0];
   const run = runs.findLast(({ outcome }) => outcome === 'running');
   const since = holder?.since ?? run?.startedAt;
   if (since === undefined) return undefined;
@@ -131,5 +136,5 @@ async function findSkips(
   if (count === 0) return undefined;
   if (count === LATEST_OUTCOME_COUNT) count += `${trail} `.search(new RegExp(`[^${TRAIL_LETTERS.skipped}]`));
   const processInfo = holder === undefined ? run?.process : parseProcessInfo(holder.process);
-  return { job, blockingRunId: holder && getClaimName(holder.id), count, since, process: processInfo };
+  return { job, key, blockingRunId: holder && getClaimName(holder.id), count, since, process: processInfo };
 }

@@ -199,3 +199,8 @@ function parseObject<T>(json: string): Partial<T> | undefined {
     return undefined;
   }
 }
+
+/** Returns the key that a job with `waitForCompletion` locks. The key of the job stays free for the job's own code. */
+export function getCompletionKey(job: string): string {
+  return `${job}:waitForCompletion`;
+}

@@ -9,6 +9,7 @@
  * | `execute` and `client` of a query   | sending a prepared query over another connection                  |
  */
 import { LockConfigError } from '../../errors/lock-config.error.js';
+import { ProviderMap } from '../../utils/provider-map.js';
 import { setTransactionSource } from '../current-transaction.js';
 import { REFUSALS } from '../refusals.js';
 import { TransactionRouter } from '../transaction-router.js';
@@ -42,7 +43,7 @@ export interface DrizzleDatabase {
 type Router = TransactionRouter<DrizzleDatabase>;
 type Scope = TransactionScope<DrizzleDatabase>;
 
-const routersByPool = new WeakMap<object, Router>();
+const routersByPool = new ProviderMap<Router>();
 /** The queries that were built with the object of a locked transaction. */
 const boundQueries = new WeakMap<PreparedQuery, { readonly router: Router; readonly bound: Scope }>();
 

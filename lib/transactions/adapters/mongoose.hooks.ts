@@ -9,6 +9,7 @@
  *
  * The session is added below Mongoose. Documents therefore do not remember it, and can be saved after the commit.
  */
+import { ProviderMap } from '../../utils/provider-map.js';
 import { hasMethod } from '../../utils/validate-options.js';
 import { setTransactionSource } from '../current-transaction.js';
 import { REFUSALS } from '../refusals.js';
@@ -62,7 +63,7 @@ const OPTIONS_POSITIONS = {
   findOneAndReplace: 2,
 };
 
-const hooksByConnection = new WeakMap<Connection, MongooseHooks>();
+const hooksByConnection = new ProviderMap<MongooseHooks>();
 
 /**
  * Hooks a connection and its relatives once, and returns their router.

@@ -10,6 +10,7 @@
  * | `QueryRunner.transactionDepth`     | telling the events of a savepoint from those of the commit             |
  * | `QueryRunner.broadcaster`          | hiding those events, and recognizing a subscriber inside a transaction |
  */
+import { ProviderMap } from '../../utils/provider-map.js';
 import { setTransactionSource } from '../current-transaction.js';
 import { REFUSALS } from '../refusals.js';
 import { type OrmCall, TransactionRouter } from '../transaction-router.js';
@@ -64,7 +65,7 @@ const WRITE_BUILDERS = ['insert', 'update', 'delete', 'softDelete'] as const;
 /** The events that TypeORM sends while the depth of the runner includes the transaction or savepoint. */
 const EVENTS_INSIDE_TRANSACTION = /AfterTransactionStart|BeforeTransaction(Commit|Rollback)/;
 
-const routers = new WeakMap<DataSource, Router>();
+const routers = new ProviderMap<Router>();
 /** The locked transaction that the manager of a runner belongs to. */
 const owners = new WeakMap<EntityManager, TransactionScope<EntityManager>>();
 

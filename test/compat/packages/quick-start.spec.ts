@@ -1,6 +1,9 @@
 // Follows the quick start of README as a new user does: in a project of `nest new`, with the text of its code blocks.
 import { exec } from 'node:child_process';
-import { readFileSync } from 'node:fs';
+import { once } from 'node:events';
+import { readFileSync, writeFileSync } from 'node:fs';
+import { createServer } from 'node:http';
+import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
@@ -27,16 +30,22 @@ interface Shipment {
 
 const [, quickStart = ''] = /^## Quick start\n(.*?)^## /ms.exec(readFileSync(join(ROOT, 'README.md'), 'utf8'))!;
 
+/** Receives the data of @nestjs/observe, so that nothing leaves the machine. */
+const collector = createServer((request, response) => request.resume().on('end', () => response.end('{}')));
+let env: NodeJS.ProcessEnv;
 let redis: RedisServer;
 /** The locks of the test, which holds a key until the requests wait for it. */
 let locks: LockManager;
 
 beforeAll(async () => {
   redis = await startRedisServer();
+  await once(collector.listen(0, '127.0.0.1'), 'listening');
+  env = { REDIS_URL: redis.url, OBSERVE_ENDPOINT: `http://127.0.0.1:${(collector.address() as AddressInfo).port}` };
   locks = new LockManager({ backend: new RedisBackend({ url: redis.url }), leaseMs: 120_000 });
 });
 
 afterAll(async () => {
+  collector.close().closeAllConnections();
   await locks?.close();
   await redis?.stop();
 });
@@ -57,8 +66,10 @@ describe.each(PROJECTS)('the quick start in a new project of $name', ({ cli, opt
     const names = /^1[01]\./.test(cli) ? packages!.replace('@nestjs/config', olderConfig!) : packages!;
     npm(project, 'install', '--prefer-offline', '--no-audit', '--no-fund', pack(installation.folder), names);
     for (const [, code, name] of quickStart.matchAll(/^```ts\n(\/\/ (\S+)\n.*?)^```$/gms)) {
-      installation.write(`shop/src/${name}`, code!);
+      // The flag refuses to replace a generated file.
+      writeFileSync(join(project, 'src', name!), code!, { flag: 'wx' });
     }
+    for (const [, name, diff] of quickStart.matchAll(/^```diff\n \/\/ (\S+)\n(.*?)^```$/gms)) addLines(name!, diff!);
     addReportsController();
     npm(project, 'run', 'build');
     urls = [await startReplica(), await startReplica()];
@@ -76,6 +87,14 @@ describe.each(PROJECTS)('the quick start in a new project of $name', ({ cli, opt
     expect(Date.parse(second!.startedAt)).toBeGreaterThanOrEqual(Date.parse(first!.endedAt));
   });
 
+  it.each(['test', 'test:e2e'])('passes the generated tests of "npm run %s"', async (script) => {
+    const { stdout, stderr } = await promisify(exec)(`npm run ${script}`, {
+      cwd: project,
+      env: { ...process.env, ...env },
+    });
+    expect(stdout + stderr).toContain('1 passed');
+  });
+
   it('responds to both requests of the curl command', async () => {
     const [command] = /^curl .+$/m.exec(quickStart)!;
     const [first, second] = urls;
@@ -88,6 +107,7 @@ describe.each(PROJECTS)('the quick start in a new project of $name', ({ cli, opt
   it('locks the address of the client with LockInterceptor', async () => {
     // The address has the second form if the machine has IPv6.
     await postToBothReplicas('/reports/daily', ['report:127.0.0.1', 'report:::ffff:127.0.0.1']);
+    expect(replicas.flatMap(({ lines }) => lines).join('\n')).not.toContain('has not found this handler');
   });
 
   it('locks a block of code with LockService', async () => {
@@ -98,19 +118,30 @@ describe.each(PROJECTS)('the quick start in a new project of $name', ({ cli, opt
   function addReportsController(): void {
     const controller = readFileSync(join(import.meta.dirname, 'reports.controller.ts'), 'utf8');
     installation.write('shop/src/reports.controller.ts', controller);
-    const module = readFileSync(join(project, 'src/app.module.ts'), 'utf8');
-    const changed = module.replace('controllers: [', 'controllers: [ReportsController, ');
-    installation.write(
-      'shop/src/app.module.ts',
-      `import { ReportsController } from './reports.controller.js';\n${changed}`,
+    addLines(
+      'app.module.ts',
+      "+import { ReportsController } from './reports.controller.js';\n controllers: [\n+ReportsController,\n",
     );
+  }
+
+  /** Adds the marked lines of a diff as a reader does: imports at the top, and the others beside the same code. */
+  function addLines(name: string, diff: string): void {
+    let code = readFileSync(join(project, 'src', name), 'utf8');
+    const suffix = code.includes(".js';") ? '.js' : '';
+    for (const [, list, marked = '', call] of diff.matchAll(/(?:(\w+: \[)\n)?((?:^\+.*\n)+)(?: +(await [\w.]+))?/gm)) {
+      const added = marked.replaceAll(/^\+/gm, '').replaceAll(".js';", `${suffix}';`);
+      if (list !== undefined) code = code.replace(list, `${list}\n${added}`);
+      else code = call === undefined ? added + code : code.replace(call, added + call);
+      expect(code).toContain(added);
+    }
+    installation.write(`shop/src/${name}`, code);
   }
 
   /** Starts the built application, and returns its URL when it listens. */
   async function startReplica(): Promise<string> {
     const port = await findFreePort();
     const replica = new TestProcess(join(project, 'dist/main.js'), [], {
-      env: { PORT: `${port}`, REDIS_URL: redis.url },
+      env: { ...env, PORT: `${port}` },
     });
     replicas.push(replica);
     const url = `http://127.0.0.1:${port}`;

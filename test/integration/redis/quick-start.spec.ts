@@ -1,3 +1,5 @@
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { clearInterval, setInterval } from 'node:timers';
 import { afterAll, beforeAll, describe, expect, it, jest } from '@jest/globals';
 import type { INestApplication } from '@nestjs/common';
@@ -5,6 +7,7 @@ import { LockService } from 'nestjs-locked';
 import { AppModule } from '../../../docs/snippets/quick-start/app.module.js';
 import { withApplication } from '../../support/documentation.js';
 import { type RedisServer, startRedisServer } from '../../support/redis-server.js';
+import { ROOT } from '../../support/source.js';
 import { trackPromise } from '../../support/test-cluster.js';
 import { until } from '../../support/until.js';
 
@@ -28,6 +31,12 @@ afterAll(async () => {
 });
 
 describe('the quick start of README', () => {
+  it('adds lines of the module that this test runs', () => {
+    const [block] = /^ \/\/ app\.module\.ts$.*?^```/ms.exec(readFileSync(join(ROOT, 'README.md'), 'utf8'))!;
+    const module = readFileSync(join(ROOT, 'docs/snippets/quick-start/app.module.ts'), 'utf8');
+    for (const [, line] of block.matchAll(/^\+ *(.+?),?$/gm)) expect(module).toContain(line);
+  });
+
   it('lets a request wait for the lock of another application, and responds with 423 after 20 seconds', async () => {
     await withApplication(AppModule, (app) =>
       withApplication(AppModule, async (other) => {

@@ -3,6 +3,7 @@ import { int, mysqlTable } from 'drizzle-orm/mysql-core';
 import { integer, pgTable } from 'drizzle-orm/pg-core';
 import { fromDrizzle } from 'nestjs-locked/transactions';
 import { addSql, assertJoins, DROP_FENCES, INVALID_STATEMENT, isMySql, POOL_SIZE } from './helpers.mjs';
+import { toInjected } from './instrumentation.mjs';
 
 /** In the mode "postgres-js", that driver replaces `pg`. */
 export async function open(url, { mode }) {
@@ -16,7 +17,7 @@ export async function open(url, { mode }) {
     'node-postgres': { connectionString: url, max: POOL_SIZE },
     'postgres-js': { url, max: POOL_SIZE, onnotice: () => undefined },
   }[driver];
-  const client = drizzle({ connection, schema: { wallets }, mode: 'default' });
+  const client = toInjected(drizzle({ connection, schema: { wallets }, mode: 'default' }));
   const add = (db, id, amount) =>
     db
       .update(wallets)

@@ -148,7 +148,7 @@ const CASES = {
     const { id, url } = context;
     const steps = {
       'a slow HTTP call': () => sleep(20),
-      'a loop of short queries': (orm, db) => orm.read(db, id),
+      'a loop of short queries': (orm, db) => orm.add(db, id, 0),
       ...(isPostgres(url) && { 'a slow query': (orm, db) => orm.sql(db, 'SELECT 1 AS one FROM pg_sleep(0.5)') }),
     };
     for (const [name, step] of Object.entries(steps)) {

@@ -4,10 +4,13 @@ import Runner from 'knex/lib/execution/runner.js';
 import { currentTransaction, fromKnex } from 'nestjs-locked/transactions';
 import { createClsAdapter } from './cls.mjs';
 import { assertJoins, assertRefused, DROP_FENCES, INVALID_STATEMENT, isMySql, POOL_SIZE } from './helpers.mjs';
+import { toInjected } from './instrumentation.mjs';
 
 export async function open(url, { schema }) {
   const pool = { min: 0, max: POOL_SIZE };
-  const client = knex({ client: isMySql(url) ? 'mysql2' : 'pg', connection: url, pool, searchPath: schema });
+  const client = toInjected(
+    knex({ client: isMySql(url) ? 'mysql2' : 'pg', connection: url, pool, searchPath: schema }),
+  );
   const transaction = (body, level) => client.transaction(body, level && { isolationLevel: level.toLowerCase() });
   return {
     client,

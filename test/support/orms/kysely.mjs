@@ -5,13 +5,14 @@ import { fromKysely } from 'nestjs-locked/transactions';
 import { Pool } from 'pg';
 import { createClsAdapter } from './cls.mjs';
 import { addSql, assertJoins, assertRefused, DROP_FENCES, INVALID_STATEMENT, isMySql, POOL_SIZE } from './helpers.mjs';
+import { toInjected } from './instrumentation.mjs';
 
 export async function open(url, { schema }) {
   const pool = isMySql(url)
     ? createPool({ uri: url, connectionLimit: POOL_SIZE })
     : new Pool({ connectionString: url, max: POOL_SIZE });
   class Database extends Kysely {}
-  const base = new Database({ dialect: new (isMySql(url) ? MysqlDialect : PostgresDialect)({ pool }) });
+  const base = toInjected(new Database({ dialect: new (isMySql(url) ? MysqlDialect : PostgresDialect)({ pool }) }));
   const client = schema === undefined ? base : base.withSchema(schema);
   // Each setting returns a new builder.
   const transaction = (body, level) =>

@@ -5,6 +5,7 @@ import { Locked } from 'nestjs-locked';
 import { attachLockService } from 'nestjs-locked/testing';
 import { afterCommit, fromMikroOrm } from 'nestjs-locked/transactions';
 import { assertJoins, assertRefused, DROP_FENCES, FAILURE, INVALID_STATEMENT, isMySql, POOL_SIZE } from './helpers.mjs';
+import { toInjected } from './instrumentation.mjs';
 import { createGate } from './run-suite.mjs';
 
 export const decorators = core.CreateRequestContext ? core : await import('@mikro-orm/decorators/legacy');
@@ -29,7 +30,7 @@ export async function open(url, { schema }) {
     replicas: [{ clientUrl: url }],
   };
   const orm = await MikroORM.init(options);
-  const client = orm.em;
+  const client = toInjected(orm.em);
   return {
     client,
     Wallet,

@@ -2,11 +2,12 @@ import assert from 'node:assert/strict';
 import { Mongoose, Schema } from 'mongoose';
 import { currentTransaction, fromMongoose } from 'nestjs-locked/transactions';
 import { assertJoins, assertRefused, FAILURE, POOL_SIZE } from './helpers.mjs';
+import { toInjected } from './instrumentation.mjs';
 
 /** In the mode "storage", the application uses the option `transactionAsyncLocalStorage`. */
 export async function open(url, { mode }) {
   const mongoose = new Mongoose().set('transactionAsyncLocalStorage', mode === 'storage');
-  const client = await mongoose.createConnection(url, { maxPoolSize: POOL_SIZE }).asPromise();
+  const client = toInjected(await mongoose.createConnection(url, { maxPoolSize: POOL_SIZE }).asPromise());
   const schema = new Schema({ _id: Number, balance: Number });
   const wallets = client.model('Wallet', schema, 'wallets');
   await wallets.init();

@@ -4,6 +4,7 @@ import { PrismaMariaDb } from '@prisma/adapter-mariadb';
 import { PrismaPg } from '@prisma/adapter-pg';
 import { currentTransaction, fromPrisma } from 'nestjs-locked/transactions';
 import { assertJoins, assertRefused, DROP_FENCES, INVALID_STATEMENT, isMySql, POOL_SIZE } from './helpers.mjs';
+import { toInjected } from './instrumentation.mjs';
 
 const LEVELS = { 'READ COMMITTED': 'ReadCommitted', SERIALIZABLE: 'Serializable' };
 
@@ -22,7 +23,7 @@ export async function open(url, { schema }) {
     : new PrismaPg({ connectionString: url, max: POOL_SIZE }, { schema });
   class PrismaService extends generated.PrismaClient {}
   // A busy machine exceeds the default limits of a few seconds.
-  const base = new PrismaService({ adapter, transactionOptions: { maxWait: 120_000, timeout: 120_000 } });
+  const base = toInjected(new PrismaService({ adapter, transactionOptions: { maxWait: 120_000, timeout: 120_000 } }));
   // On one of the databases, the adapter gets an extended client. Services use the base client on both.
   const client = isMySql(url) ? base.$extends({}) : base;
   return {

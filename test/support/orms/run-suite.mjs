@@ -26,6 +26,7 @@ import { CqrsModule, EventBus } from '@nestjs/cqrs';
 import { EventEmitter2, EventEmitterModule } from '@nestjs/event-emitter';
 import { LockManager, LockModule, LockService } from 'nestjs-locked';
 import { RedisBackend } from 'nestjs-locked/redis';
+import { instrument, runCase } from './instrumentation.mjs';
 
 export const IN_TRANSACTION = { transaction: true, waitMs: 120_000, backendTimeoutMs: 120_000 };
 const CASE_TIMEOUT_MS = 100_000;
@@ -47,8 +48,8 @@ export async function runSuite(getCases) {
         const id = index + 1;
         await a.inRequest(async () => a.orm.add(a.db, id, -(await a.read(id))));
         // The key has the characters that stand for parameters.
-        const call = a.inRequest(() =>
-          run({ a, b, start, open, url, mode, id, key: `${file}?$1:${process.pid}:${id}` }),
+        const call = runCase(() =>
+          a.inRequest(() => run({ a, b, start, open, url, mode, id, key: `${file}?$1:${process.pid}:${id}` })),
         );
         const timeout = sleep(CASE_TIMEOUT_MS, 'did not end', { ref: false });
         results[name] = await Promise.race([call.then(() => 'passed', describeError), timeout]);
@@ -92,7 +93,7 @@ async function startReplica(orm, { mode, hidesHost, drainMs, onApplicationShutdo
     warn: (message) => warnings.push(String(message)),
     error: (message) => errors.push(String(message)),
   };
-  const app = await NestFactory.createApplicationContext(AppModule, { logger, abortOnError: false });
+  const app = await NestFactory.createApplicationContext(AppModule, { logger, instrument, abortOnError: false });
 
   const locks = app.get(LockService);
   const managers = [];

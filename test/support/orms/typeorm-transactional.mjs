@@ -18,7 +18,7 @@ export async function open(url, options) {
   const orm = await openTypeOrm(url, options);
   // Both replicas are in one process, so each DataSource needs a name.
   const connectionName = randomUUID();
-  addTransactionalDataSource({ name: connectionName, dataSource: orm.client });
+  addTransactionalDataSource({ name: connectionName, dataSource: orm.dataSource });
   const { client } = orm;
   return {
     ...orm,

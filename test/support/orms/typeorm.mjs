@@ -12,6 +12,7 @@ import {
   isMySql,
   POOL_SIZE,
 } from './helpers.mjs';
+import { toInjected } from './instrumentation.mjs';
 
 const ID = { type: 'int', primary: true };
 const AUTHOR = new EntitySchema({
@@ -29,11 +30,13 @@ export async function open(url, { schema }) {
   const columns = { id: ID, balance: { type: 'int' } };
   const entities = [new EntitySchema({ name: 'wallet', columns }), AUTHOR, BOOK];
   const type = isMySql(url) ? 'mariadb' : 'postgres';
-  const client = await new DataSource({ type, url, entities, schema, poolSize: POOL_SIZE }).initialize();
+  const dataSource = await new DataSource({ type, url, entities, schema, poolSize: POOL_SIZE }).initialize();
+  const client = toInjected(dataSource);
   const pool = isMySql(url) ? client.driver.pool.promise() : client.driver.master;
   const getRows = (result) => result.rows ?? result[0];
   return {
     client,
+    dataSource,
     adapt: (options) => fromTypeOrm(client, { createTable: true, ...options }),
     async clsAdapter(dataSourceToken) {
       const { TransactionalAdapterTypeOrm } = await import('@nestjs-cls/transactional-adapter-typeorm');

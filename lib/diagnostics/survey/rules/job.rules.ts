@@ -25,7 +25,7 @@ const LONG_RUN_FACTOR = 2;
 
 /** Finds runs that make their job skip its ticks. That is what the job asked for, unless the run may hang. */
 export function detectRepeatedSkips({ jobs, now, processes, queues, skips }: Snapshot): readonly Problem[] {
-  return skips.map(({ blockingRunId, count, job, process: processInfo, since }) => {
+  return skips.map(({ blockingRunId, count, job, key, process: processInfo, since }) => {
     const startText = `the run of ${formatTickTime(since - (since % 1_000))}`;
     const locationText = processInfo === undefined ? '' : ` at ${formatProcessName(processInfo, processes)}`;
     const countText = count === 1 ? 'once' : `${count} times`;
@@ -34,13 +34,15 @@ export function detectRepeatedSkips({ jobs, now, processes, queues, skips }: Sna
     const usualMs = getUsualRunMs(jobs.find((each) => each.job === job)?.runs ?? []);
     const mayHang = now - since >= Math.max(BLOCKING_WARNING_MS, LONG_RUN_FACTOR * usualMs);
     const problem = { kind: 'repeated-skips', severity: mayHang ? 'warning' : 'notice', job, since, sentence } as const;
-    if (!mayHang) return { ...problem, keys: [job], remedy: 'If its runs take this long, nothing needs to be done.' };
-    const holdsKey = queues.some(({ claim, key }) => key === job && claim !== undefined && claim === blockingRunId);
+    if (!mayHang) return { ...problem, keys: [key], remedy: 'If its runs take this long, nothing needs to be done.' };
+    const holdsKey = queues.some(
+      (queue) => queue.key === key && queue.claim !== undefined && queue.claim === blockingRunId,
+    );
     if (!holdsKey) return { ...problem, remedy: HANGING_RUN_REMEDY };
     const remedy =
       'Look for what it waits for, such as a request without a timeout. If it hangs, free the key: the next tick ' +
       'runs, but the code of this run is not stopped. If it is only slow, schedule the job less often.';
-    return { ...problem, remedy, keys: [job], isHanging: true };
+    return { ...problem, remedy, keys: [key], isHanging: true };
   });
 }
 

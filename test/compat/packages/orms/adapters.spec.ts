@@ -29,6 +29,7 @@ const COMMON = getPinnedVersions(
   '@nestjs/core',
   '@nestjs/cqrs',
   '@nestjs/event-emitter',
+  '@nestjs/observe',
   '@nestjs/platform-express',
   '@types/node',
   'ioredis',
@@ -184,6 +185,26 @@ describe.each(['fence', 'joining', 'differential'] as const)('the adapter passes
     ['Mongoose 9', [...both, 'storage'], orms],
   ])('%s, on MongoDB', async (_name, modes, installation) => {
     await expectPasses(installation, 'mongoose', modes, [await createMongoDbWallets(mongoDb)]);
+  });
+});
+
+describe.each([
+  ['fence', 'traced'],
+  ['joining', 'traced'],
+  ['joining', 'untraced'],
+  ['differential', 'traced'],
+] as const)('with @nestjs/observe, the adapter passes the %s suite in %s code', (suite, observe) => {
+  // The host is one more provider, on which only the joining depends.
+  const both = suite === 'joining' ? ['direct', 'host'] : ['direct'];
+  it.concurrent.each<{ orm: string; modes: string[] }>([
+    ...['typeorm', 'prisma', 'mongoose'].map((orm) => ({ orm, modes: both })),
+    ...['drizzle', 'kysely', 'knex', 'mikro-orm'].map((orm) => ({ orm, modes: ['direct'] })),
+    ...(suite === 'joining' ? [{ orm: 'typeorm-transactional', modes: ['ASYNC_LOCAL_STORAGE'] }] : []),
+  ])('$orm', async ({ orm, modes }) => {
+    const urls = [await (orm === 'mongoose' ? createMongoDbWallets(mongoDb) : createPostgresWallets(postgres))];
+    await limit(() =>
+      expectOrmSuitePasses({ suite, orm, modes, urls, observe, redisUrl: redis.url, folder: orms.folder }),
+    );
   });
 });
 

@@ -64,7 +64,7 @@ const incidents: readonly [name: string, now: Partial<Snapshot>, sentences: read
   ],
   [
     'a run that keeps causing skips',
-    { skips: [{ job: 'import', count: 4, since: Date.UTC(2020, 11, 24, 6, 0, 0, 17), ...blog }] },
+    { skips: [{ job: 'import', key: 'import', count: 4, since: Date.UTC(2020, 11, 24, 6, 0, 0, 17), ...blog }] },
     ['`import` was skipped 4 times, because the run of 2020-12-24 06:00 UTC is still going on at web-4.'],
   ],
   [
@@ -125,7 +125,7 @@ const incidents: readonly [name: string, now: Partial<Snapshot>, sentences: read
   ],
   [
     'a single skip that an old run has caused',
-    { skips: [{ job: 'import', count: 1, since: NOW - 86_400_000 }] },
+    { skips: [{ job: 'import', key: 'import', count: 1, since: NOW - 86_400_000 }] },
     ['`import` was skipped once, because'],
   ],
   [
@@ -276,7 +276,9 @@ describe('the diagnosis', () => {
   });
 
   const timedOut = (lastAgoMs: number) => refused('order:7', 4, { timeouts: { count: 3, lastAgoMs } });
-  const skipping = (ranMs: number) => [{ job: 'import', count: 4, blockingRunId: 'abc', since: NOW - ranMs }];
+  const skipping = (ranMs: number) => [
+    { job: 'import', key: 'import', count: 4, blockingRunId: 'abc', since: NOW - ranMs },
+  ];
   const silent = (facts: Partial<ProcessSnapshot>) => [process('web-1', { ageMs: 9_000, activeMs: 0, ...facts })];
 
   it.each<[string, string | undefined, Partial<Snapshot>]>([

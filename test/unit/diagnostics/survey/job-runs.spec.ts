@@ -54,18 +54,21 @@ describe('readJobRuns', () => {
     ]);
   });
 
-  it('returns skips after five seconds, while the run that causes them holds the key', async () => {
-    const lock = await locks.acquire('import');
-    await storeJob({ recent: createSkips(2) });
-    expect((await readJobRuns(backend)).skips).toEqual([]);
-    await storeJob({ recent: createSkips(5), trail: 'ssc' });
-    const now = jest.spyOn(Date, 'now').mockReturnValue(Date.now() + 5_000);
-    expect((await readJobRuns(backend).finally(() => now.mockRestore())).skips).toMatchObject([
-      { job: 'import', count: 7 },
-    ]);
-    await lock.release();
-    expect((await readJobRuns(backend)).skips).toEqual([]);
-  });
+  it.each(['import', 'import:waitForCompletion'])(
+    'returns skips after five seconds, while a run holds %s',
+    async (key) => {
+      const lock = await locks.acquire(key);
+      await storeJob({ recent: createSkips(2) });
+      expect((await readJobRuns(backend)).skips).toEqual([]);
+      await storeJob({ recent: createSkips(5), trail: 'ssc' });
+      const now = jest.spyOn(Date, 'now').mockReturnValue(Date.now() + 5_000);
+      expect((await readJobRuns(backend).finally(() => now.mockRestore())).skips).toMatchObject([
+        { job: 'import', key, count: 7 },
+      ]);
+      await lock.release();
+      expect((await readJobRuns(backend)).skips).toEqual([]);
+    },
+  );
 
   it.each([
     { hoursAgo: 0, isReplaced: false, count: 0 },

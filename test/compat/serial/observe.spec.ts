@@ -1,0 +1,30 @@
+import { execFile } from 'node:child_process';
+import { join } from 'node:path';
+import { promisify } from 'node:util';
+import { afterAll, expect, it } from '@jest/globals';
+import { Installation } from '../../support/installation.js';
+import { ROOT } from '../../support/source.js';
+
+/** The end-to-end suites of the decorator, the interceptor, jobs and leaders. packages/orms runs those of the ORMs. */
+const SUITES = [
+  ...['locked', 'observables', 'streams', 'unread-results', 'plain-results', 'event-listeners', 'transactions'],
+  ...['interceptor', 'disconnects', 'serverless', 'error-responses', 'catch-all-filters', 'entry-points/entry-points'],
+  ...['jobs', 'job-keys', 'job-scheduler', 'missed-ticks', 'schedule-options', 'scheduler-registry'],
+  ...['leader-election', 'explorer', 'dashboard/routes'],
+];
+
+const installation = new Installation();
+afterAll(() => installation.remove());
+
+it('the end-to-end suites pass with @nestjs/observe', async () => {
+  // @nestjs/observe loads the ES modules of Nest with `require`, which Jest supports only from Node.js 24.9.
+  installation.install({ 'node-24': `npm:node-${process.platform}-${process.arch}@24` });
+  const args = [
+    ...['--experimental-vm-modules', '--disable-warning=ExperimentalWarning', 'node_modules/jest/bin/jest.js'],
+    ...SUITES.map((name) => `test/e2e/${name}.spec.ts`),
+    `--setupFilesAfterEnv=${join(import.meta.dirname, 'observe.setup.mjs')}`,
+  ];
+  const node = join(installation.folder, 'node_modules/node-24/bin/node');
+  const { stderr } = await promisify(execFile)(node, args, { cwd: ROOT, timeout: 550_000 });
+  expect(stderr).toContain(`Test Suites: ${SUITES.length} passed, ${SUITES.length} total`);
+});
