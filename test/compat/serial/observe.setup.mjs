@@ -28,10 +28,10 @@ TestingInjector.prototype.setContainer = function (container) {
   };
 };
 
-// @nestjs/observe logs this error for a message that a guard refuses, also without a lock, and each time in other words.
+// @nestjs/observe logs this error for a message that a guard refuses, also without a lock, after a delay that varies.
 Logger.prototype.error = function (message, ...rest) {
   const isAboutSpans = typeof message === 'string' && message.includes('produced no spans');
-  error.call(this, isAboutSpans ? 'no spans' : message, ...rest);
+  if (!isAboutSpans) error.call(this, message, ...rest);
 };
 
 afterAll(() => expect(proxyCount).toBeGreaterThan(0));
