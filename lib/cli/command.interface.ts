@@ -13,8 +13,11 @@ export interface Command<Json extends object = object> {
   readonly summary: string;
   /** The options that the command accepts besides the common ones. */
   readonly options: readonly OptionName[];
-  /** Whether the command may set up an empty SQLite file, as the application would. */
-  readonly acceptsEmptyFile?: boolean;
+  /**
+   * Whether the command must use the URL as the application would: it may set up an empty SQLite file, and does not
+   * guess the kind of Redis client.
+   */
+  readonly actsAsApplication?: boolean;
   run(context: CommandContext): Promise<CommandResult<Json>>;
 }
 

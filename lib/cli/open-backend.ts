@@ -3,7 +3,7 @@ import { unescape } from 'node:querystring';
 import { hasDatabase } from '../backends/mongodb/mongo-url.js';
 import { normalizeRedisUrl } from '../backends/redis/redis-url.js';
 import type { RedisConnection } from '../backends/redis/redis.options.js';
-import { CLUSTER_NODE_WARNING } from '../backends/redis/server-warnings.js';
+import { CLUSTER_NODE_WARNING, NO_INFO_CONSEQUENCE } from '../backends/redis/server-warnings.js';
 import {
   DEFAULT_ETCD_PREFIX,
   DEFAULT_LOCK_TABLE,
@@ -12,6 +12,7 @@ import {
 } from '../core/contract/default-namespaces.js';
 import type { LockBackend } from '../core/contract/lock-backend.interface.js';
 import { LockConfigError } from '../errors/lock-config.error.js';
+import type { RedisClientKind } from './options.js';
 
 /** The backend that a command works on. */
 export interface Target {
@@ -25,7 +26,11 @@ export interface OpenBackendOptions {
   readonly prefix?: string | undefined;
   readonly table?: string | undefined;
   readonly database?: string | undefined;
-  readonly acceptsEmptyFile?: boolean | undefined;
+  readonly redisClient?: RedisClientKind | undefined;
+  /** See `Command.actsAsApplication`. */
+  readonly actsAsApplication?: boolean | undefined;
+  /** Is told if the command may see other keys than the application. */
+  readonly printNote?: (text: string) => void;
 }
 
 /** The parts of a URL. The class `URL` cannot be used, because it refuses a list of hosts. */
@@ -116,14 +121,14 @@ const SERVER_TYPES: readonly ServerType[] = [
   },
   {
     schemes: ['sqlite'],
-    async open({ hosts, path }, _, { acceptsEmptyFile }) {
+    async open({ hosts, path }, _, { actsAsApplication }) {
       const file = unescape(`${hosts}${path}`);
       // The backend would create the file, and a mistyped path would then look like an application without locks.
       const stats = statSync(file, { throwIfNoEntry: false });
       if (stats?.isFile() !== true) {
         throw new LockConfigError('The SQLite file does not exist. Check the URL, such as sqlite:/data/locks.sqlite.');
       }
-      if (stats.size === 0 && !acceptsEmptyFile) {
+      if (stats.size === 0 && !actsAsApplication) {
         throw new LockConfigError('The SQLite file is empty. Check the URL, or start the application first.');
       }
       const { SqliteBackend } = await import('../backends/sqlite/index.js');
@@ -159,6 +164,9 @@ export async function openBackend(options: OpenBackendOptions): Promise<Target> 
   if (options.database !== undefined && !type.acceptsDatabase) {
     throw new LockConfigError(`--database does not apply to ${scheme}. Remove it.`);
   }
+  if (options.redisClient !== undefined && type.open !== openRedis) {
+    throw new LockConfigError(`--redis-client does not apply to ${scheme}. Remove it.`);
+  }
   const address = parseAddress(url, scheme);
   const backend = await type.open(address, namespace && options[namespace.option], options);
   const scope = namespace && `, ${namespace.option} ${options[namespace.option] ?? namespace.defaultValue}`;
@@ -185,34 +193,59 @@ function parseAddress(url: string, scheme: string): Address {
   return { url, scheme, auth, hosts, path, hasQuery: query !== undefined };
 }
 
-async function openRedis(address: Address, prefix: string | undefined): Promise<LockBackend> {
+async function openRedis(
+  address: Address,
+  prefix: string | undefined,
+  { redisClient, actsAsApplication, printNote }: OpenBackendOptions,
+): Promise<LockBackend> {
   const { url } = address;
   const hasIoredis = findDriver('ioredis', 'redis') === 'ioredis';
   const { RedisBackend } = await import('../backends/redis/index.js');
   // Only the command `check` prints warnings.
   const open = (connection: RedisConnection) => new RedisBackend({ ...connection, prefix, onWarning: () => undefined });
+  if (redisClient === 'cluster') return open(await createClusterConnection(address, hasIoredis));
   const backend = open(hasIoredis ? { url } : await createNodeRedisConnection(url));
-  // A node of a Cluster may respond without an error, and show a held key as free. So the server is checked first. If
+  if (redisClient === 'standalone') return backend;
+  // With the wrong kind of client, a node of a Cluster may show a held key as free. So the server is checked first. If
   // that fails, the command fails too, with its own message.
   await backend.verify().catch(() => undefined);
-  if (!backend.warnings.includes(CLUSTER_NODE_WARNING)) return backend;
+  const isClusterNode = backend.warnings.includes(CLUSTER_NODE_WARNING);
+  const isModeUnknown = backend.warnings.some(
+    (warning) => warning.startsWith(NO_INFO_CONSEQUENCE) && /NOPERM|unknown command/.test(warning),
+  );
+  if (!isClusterNode && !isModeUnknown) return backend;
+  const kind: RedisClientKind = isClusterNode && !actsAsApplication ? 'cluster' : 'standalone';
+  printNote?.(
+    `The server ${isClusterNode ? 'is' : 'refuses INFO, and may be'} in cluster mode. The command cannot know which ` +
+      `client your application has, so its result holds only for a ${kind} client. Pass --redis-client cluster, or ` +
+      '--redis-client standalone for RedisBackend({ url }).',
+  );
+  if (kind === 'standalone') return backend;
   await backend.close();
   return open(await createClusterConnection(address, hasIoredis));
 }
 
 /** The URL is that of one node. The credentials and TLS apply to all nodes. */
-async function createClusterConnection({ auth, scheme, url }: Address, hasIoredis: boolean): Promise<RedisConnection> {
+async function createClusterConnection({ auth, url: rawUrl }: Address, hasIoredis: boolean): Promise<RedisConnection> {
+  const url = normalizeRedisUrl(rawUrl);
+  const { protocol, searchParams } = new URL(url, 'redis://localhost');
   const credentials = {
     ...(auth?.user && { username: auth.user }),
     ...(auth?.password && { password: auth.password }),
   };
-  const hasTls = scheme === 'rediss';
+  const hasTls = protocol === 'rediss:';
   if (hasIoredis) {
     const { Cluster } = await import('ioredis');
+    const keyPrefix = searchParams.get('keyPrefix') ?? '';
     const redisOptions = { ...credentials, ...(hasTls && { tls: {} }) };
     // The default lookup would replace the host by its IP address, for which a certificate is not valid.
     return {
-      client: new Cluster([url], { lazyConnect: true, redisOptions, dnsLookup: (host, done) => done(null, host) }),
+      client: new Cluster([url], {
+        lazyConnect: true,
+        keyPrefix,
+        redisOptions,
+        dnsLookup: (host, done) => done(null, host),
+      }),
     };
   }
   const { createCluster } = await import('redis');

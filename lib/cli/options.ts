@@ -16,6 +16,11 @@ export const OPTIONS = {
     usage: '--database NAME',
     help: 'The database on MongoDB, instead of that of the URL. Default: $NESTJS_LOCKED_DATABASE',
   },
+  'redis-client': {
+    type: 'string',
+    usage: '--redis-client KIND',
+    help: 'The client of the application: cluster or standalone. Default: $NESTJS_LOCKED_REDIS_CLIENT',
+  },
   json: { type: 'boolean', usage: '--json', help: 'Print one JSON document' },
   timeout: { type: 'string', usage: '--timeout SECONDS', help: 'Give up after this time. Default: 45' },
   help: { type: 'boolean', short: 'h', usage: '-h, --help', help: 'Show the help, also for one command' },
@@ -39,11 +44,15 @@ export const COMMON_OPTIONS: readonly OptionName[] = [
   'prefix',
   'table',
   'database',
+  'redis-client',
   'json',
   'timeout',
   'help',
   'version',
 ];
+
+/** The two kinds of Redis clients store the same lock under different keys. */
+export type RedisClientKind = 'cluster' | 'standalone';
 
 /** The options of one call, with the environment variables and the defaults applied. */
 export interface Options {
@@ -51,6 +60,7 @@ export interface Options {
   readonly prefix: string | undefined;
   readonly table: string | undefined;
   readonly database: string | undefined;
+  readonly redisClient: RedisClientKind | undefined;
   readonly timeoutMs: number;
   readonly limit: number;
   readonly claim: string | undefined;
@@ -65,5 +75,6 @@ export interface Environment {
   readonly NESTJS_LOCKED_PREFIX?: string | undefined;
   readonly NESTJS_LOCKED_TABLE?: string | undefined;
   readonly NESTJS_LOCKED_DATABASE?: string | undefined;
+  readonly NESTJS_LOCKED_REDIS_CLIENT?: string | undefined;
   readonly NO_COLOR?: string | undefined;
 }

@@ -53,12 +53,17 @@ export function parseArguments(argv: readonly string[], env: Environment): Invoc
   }
   const limit = Number(values.limit ?? DEFAULT_LIMIT);
   if (!Number.isSafeInteger(limit) || limit < 1) throw createUsageError('--limit must be a whole number above 0.');
+  const redisClient = values['redis-client'] ?? (env.NESTJS_LOCKED_REDIS_CLIENT || undefined);
+  if (redisClient !== undefined && redisClient !== 'cluster' && redisClient !== 'standalone') {
+    throw createUsageError('--redis-client must be cluster or standalone.');
+  }
   const options: Options = {
     url,
     // An empty variable counts as not set, because deployment templates often define all variables.
     prefix: values.prefix ?? (env.NESTJS_LOCKED_PREFIX || undefined),
     table: values.table ?? (env.NESTJS_LOCKED_TABLE || undefined),
     database: values.database ?? (env.NESTJS_LOCKED_DATABASE || undefined),
+    redisClient,
     timeoutMs: timeoutSeconds * 1_000,
     limit,
     claim: values.claim,

@@ -39,7 +39,7 @@ async function runCommand(
   output: Output,
   open: typeof openBackend,
 ): Promise<ExitCode> {
-  const { url, prefix, table, database, timeoutMs } = options;
+  const { url, prefix, table, database, redisClient, timeoutMs } = options;
   const timeout = new Timeout(timeoutMs);
   const deadline = performance.now() + SURVEY_SHARE * timeoutMs;
   let locks: LockManager | undefined;
@@ -53,14 +53,14 @@ async function runCommand(
     if (terminal.stdin.isTTY) timeout.start();
     return /^y(es)?$/i.test(answer.trim());
   };
+  const printNote = (text: string): void => output.printNote(text);
   try {
     timeout.start();
     const target = await timeout.race(
-      open({ url, prefix, table, database, acceptsEmptyFile: command.acceptsEmptyFile }),
+      open({ url, prefix, table, database, redisClient, actsAsApplication: command.actsAsApplication, printNote }),
     );
     // Unlike a LockService, a LockManager writes no process report, so the command does not appear as a replica.
     locks = new LockManager({ backend: target.backend, drainMs: 0 });
-    const printNote = (text: string): void => output.printNote(text);
     const redact = (message: string): string => output.redact(message);
     const context = { target, locks, argument, options, deadline, redact, printNote, confirm };
     const result = await timeout.race(command.run(context));

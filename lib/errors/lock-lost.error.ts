@@ -21,8 +21,7 @@ export function isFencedError(error: unknown): error is LockError {
 
 /** The text of the error message for each reason why a lock can be lost. */
 export const LOSS_DESCRIPTIONS = {
-  'lease-expired':
-    'the lease expired before it was renewed. Check for a blocked event loop or a slow backend, or increase leaseMs.',
+  'lease-expired': 'the lease expired before it was renewed. Check for a blocked event loop or a slow backend.',
   'not-found': 'the backend no longer knows it. It expired there, or the backend lost data.',
   forced: 'it was taken away with forceRelease.',
   'max-hold': 'it was held for maxHoldMs.',
@@ -60,13 +59,14 @@ export function wasPaused({ lateMs, unconfirmedMs }: LossDetails): boolean {
  *
  * @internal
  */
-export function describeLeaseExpiry(details: LossDetails): string {
+export function describeLeaseExpiry(details: LossDetails, leaseOption = 'leaseMs'): string {
   const { lateMs, unconfirmedMs } = details;
   const formatSeconds = (ms: number): string => `${(ms / 1_000).toFixed(1)} s`;
   return wasPaused(details)
     ? `this process did not run for ${formatSeconds(lateMs)}. ` +
-        'Look for code that blocks the event loop, or increase leaseMs.'
-    : `the backend had not confirmed it for ${formatSeconds(unconfirmedMs)}. Check the backend, or increase leaseMs.`;
+        `Look for code that blocks the event loop, or increase ${leaseOption}.`
+    : `the backend had not confirmed it for ${formatSeconds(unconfirmedMs)}. ` +
+        `Check the backend, or increase ${leaseOption}.`;
 }
 
 /**

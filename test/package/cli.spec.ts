@@ -237,6 +237,31 @@ describe('the installed command', () => {
     }
   });
 
+  it('uses the kind of Redis client that it is asked for, or says that it cannot know', async () => {
+    const cluster = await startRedisCluster(1);
+    const { url } = cluster.nodes[0]!;
+    const connections = { standalone: { url }, cluster: { client: new Cluster([url], { lazyConnect: true }) } };
+    try {
+      for (const [kind, connection] of Object.entries(connections)) {
+        const backend = new RedisBackend({ ...connection, onWarning: () => undefined });
+        await backend.claim({ key: kind, id: 'x', maxHolders: 1, leaseMs: 600_000 }).attempt({ enqueue: false });
+        await backend.close();
+        const { all } = await run(['inspect', kind, '--json', '--url', url, '--redis-client', kind]);
+        expect(JSON.parse(all)).toMatchObject({ holders: [{}] });
+      }
+      expect((await run(['inspect', 'standalone', '--url', url])).all).toMatch(
+        /cannot know.*only for a cluster client/,
+      );
+      expect(await run(['check', '--strict', '--url', url])).toMatchObject({
+        code: 1,
+        all: expect.stringContaining('only for a standalone client'),
+      });
+      expect(await run(['check', '--strict', '--url', url, '--redis-client', 'cluster'])).toMatchObject({ code: 0 });
+    } finally {
+      await cluster.stop();
+    }
+  });
+
   it('fails for a missing table and an unsafe fence table, and changes neither', async () => {
     const { url, admin } = postgres;
     expect(await check(['--url', url])).toEqual({

@@ -7,12 +7,12 @@ type Callback = (code: number, text: string, ...values: unknown[]) => void;
 export class RawZooKeeperClient {
   private constructor(private readonly driver: DriverHandle) {}
 
-  static async connect(connect: string): Promise<RawZooKeeperClient> {
+  static async connect(connect: string, timeout = 10_000): Promise<RawZooKeeperClient> {
     const driver = await createDriverHandle();
     const connected = once(driver as unknown as NodeJS.EventEmitter, 'connect');
     driver.init({
       connect,
-      timeout: 10_000,
+      timeout,
       debug_level: 0,
       host_order_deterministic: false,
       response_counter_limit: 2 ** 31 - 1,
@@ -51,7 +51,10 @@ export class RawZooKeeperClient {
   }
 
   async setPermissions(path: string, perms: number): Promise<void> {
-    const acl = [{ perms, scheme: 'world', auth: 'anyone' }];
+    await this.setAcl(path, [{ perms, scheme: 'world', auth: 'anyone' }]);
+  }
+
+  async setAcl(path: string, acl: readonly object[]): Promise<void> {
     await this.request((done) => this.driver.a_set_acl(path, -1, acl, done));
   }
 

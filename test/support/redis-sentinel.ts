@@ -76,6 +76,11 @@ export class RedisSentinel {
           const fact = (name: string): string => fields[fields.indexOf(name) + 1]!;
           return fact('num-slaves') === '1' && fact('num-other-sentinels') === '2' && fact('flags') === 'master';
         });
+        // Clients ignore a sentinel with this flag.
+        await until(
+          'a sentinel is connected to the others',
+          async () => !String(await admin.call('SENTINEL', 'SENTINELS', NAME)).includes('disconnected'),
+        );
       }),
     );
   }

@@ -26,6 +26,14 @@ export function startRedisServer(options: RedisServerOptions = {}): Promise<Redi
   });
 }
 
+/** Waits until the replica has all writes that the primary has made so far. */
+export async function untilReplicated(primary: RedisServer, replica: RedisServer): Promise<void> {
+  const readOffset = async ({ admin }: RedisServer): Promise<number> =>
+    Number(/master_repl_offset:(\d+)/.exec(await admin.info('replication'))![1]);
+  const offset = await readOffset(primary);
+  await until('the replica has all writes', async () => (await readOffset(replica)) >= offset);
+}
+
 export class RedisServer extends TestServer {
   readonly url: string;
   /** A client that is connected while the server runs. */

@@ -10,7 +10,8 @@ import { EtcdBackend } from 'nestjs-locked/etcd';
       inject: [ConfigService],
       useFactory: (config: ConfigService) => ({
         backend: new EtcdBackend({
-          url: config.get<string>('ETCD_URL', 'http://localhost:2379'),
+          // ETCD_URL=http://etcd1:2379,http://etcd2:2379,http://etcd3:2379
+          url: config.get<string>('ETCD_URL', 'http://localhost:2379').split(','),
         }),
       }),
     }),

@@ -153,7 +153,10 @@ class ServerConnection {
     this.requestsInFlight += 1;
     if (this.requestsInFlight === 1) this.restartResponseTimeout();
     try {
-      return await client.send(command, args);
+      const reply = await client.send(command, args);
+      // A reply may arrive while the socket closes, but a subscription has ended by then.
+      if (this.isClosed && command.endsWith('subscribe')) throw this.closeReason;
+      return reply;
     } catch (error) {
       // READONLY means that the primary was demoted. Close the connection, so that a new connection finds the new
       // primary.

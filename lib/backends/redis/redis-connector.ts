@@ -1,3 +1,4 @@
+import { setMaxListeners } from 'node:events';
 import { CALL_TIMEOUT_MS } from '../../core/runtime/backend-call.js';
 import { createBackendClosedError } from '../../errors/lock-config.error.js';
 import { toNotSentError } from '../../errors/not-sent.error.js';
@@ -20,7 +21,8 @@ const MIN_CONNECT_TIMEOUT_MS = 10_000;
 export class RedisConnector {
   private isClosed = false;
   private hasConnected = false;
-  private attemptCount = 0;
+  /** How many calls of `connect` in a row have timed out. Each gives the long timeout to another server. */
+  private timeoutCount = 0;
   /** For each pending `connect`, the function that rejects it. */
   private readonly pendingRejections = new Set<(reason: Error) => void>();
   private readonly connectTimeoutMs: number;
@@ -41,8 +43,11 @@ export class RedisConnector {
     const { timeouts, connectTimeoutMs } = this;
     return new Promise((resolve, reject) => {
       const attempts: AbortController[] = [];
+      const { timeoutCount } = this;
+      let index = timeoutCount;
       let nextAttemptTimer: Timer | undefined;
       const finish = (winner?: AbortController): void => {
+        this.timeoutCount = 0;
         this.pendingRejections.delete(fail);
         timeouts.cancel(timeout);
         timeouts.cancel(nextAttemptTimer);
@@ -55,9 +60,11 @@ export class RedisConnector {
       const addAttempt = (): void => {
         if (attempts.length === 2) attempts.pop()?.abort();
         const attempt = new AbortController();
+        // Each client of the attempt listens to the signal, and an attempt may ask many nodes.
+        setMaxListeners(0, attempt.signal);
         attempts.push(attempt);
         nextAttemptTimer = timeouts.start(this.commandTimeoutMs, false, addAttempt);
-        startAttempt({ signal: attempt.signal, index: this.attemptCount++ }).then(
+        startAttempt({ signal: attempt.signal, index: index++ }).then(
           (result) => {
             if (attempt.signal.aborted) return;
             this.hasConnected = true;
@@ -69,7 +76,10 @@ export class RedisConnector {
           },
         );
       };
-      const timeout = timeouts.start(connectTimeoutMs, false, () => fail(createTimeoutError(connectTimeoutMs)));
+      const timeout = timeouts.start(connectTimeoutMs, false, () => {
+        fail(createTimeoutError(connectTimeoutMs));
+        this.timeoutCount = timeoutCount + 1;
+      });
       this.pendingRejections.add(fail);
       addAttempt();
     });

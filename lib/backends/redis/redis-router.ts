@@ -28,15 +28,20 @@ export class RedisRouter implements RedisTransport {
   private readonly subscriberPool: RedisConnectionPool;
   /** Opens the connections that find the primaries of a Cluster. */
   private readonly discoveryConnector: RedisConnector;
+  /** Whether a command connection has closed since the last one was opened. */
+  private hasLostCommandConnection = false;
   private hasSubscribed = false;
   private droppedSubscriptions = 0;
   private readonly subscribedChannels = new Set<string>();
   /** The channels whose subscription has failed, and for which a retry is scheduled. */
   private readonly channelsToResubscribe = new Set<string>();
   /** The cached addresses of all primaries. */
-  private primaries: Promise<readonly string[]> | undefined;
+  private primaries: readonly string[] | undefined;
+  private pendingDiscovery: Promise<readonly string[]> | undefined;
   /** The address of the server that is believed to store each bucket, by the part of the bucket's keys before `}`. */
   private readonly addressByBucket = new Map<string, string>();
+  /** The server that has failed last. It is not picked for a bucket, because it may stay silent. */
+  private failedAddress: string | undefined;
 
   constructor(
     private readonly driver: RedisDriver,
@@ -49,17 +54,18 @@ export class RedisRouter implements RedisTransport {
     this.discoveryConnector = new RedisConnector(timeouts, commandTimeoutMs, driver.connectTimeoutMs);
     this.commandPool = new RedisConnectionPool(driver, timeouts, commandTimeoutMs, {
       onMessage: () => undefined,
-      onReady: listeners.onCommandConnectionReady,
-      onClosed: () => undefined,
+      onReady: () => {
+        // If a server has gone silent, its subscriber connection stays open, and delivers nothing.
+        if (this.hasLostCommandConnection) this.forgetSubscriptions();
+        this.hasLostCommandConnection = false;
+        listeners.onCommandConnectionReady();
+      },
+      onClosed: () => (this.hasLostCommandConnection = true),
     });
     this.subscriberPool = new RedisConnectionPool(driver, timeouts, commandTimeoutMs, {
       onMessage: listeners.onMessage,
       onReady: () => undefined,
-      onClosed: () => {
-        const lostChannels = [...this.subscribedChannels];
-        this.subscribedChannels.clear();
-        lostChannels.forEach(listeners.onUnsubscribed);
-      },
+      onClosed: () => this.forgetSubscriptions(),
     });
   }
 
@@ -105,7 +111,9 @@ export class RedisRouter implements RedisTransport {
     for (const address of await this.findPrimaries()) {
       let cursor = '0';
       do {
-        const reply = await this.commandPool.send(address, 'scan', [cursor, 'MATCH', match, 'COUNT', 1_000]);
+        const reply = await this.commandPool
+          .send(address, 'scan', [cursor, 'MATCH', match, 'COUNT', 1_000])
+          .catch((error: Error) => this.forgetServerAndThrow(address, error));
         const [nextCursor, keys] = reply as [string, string[]];
         yield* keys;
         cursor = nextCursor;
@@ -117,6 +125,12 @@ export class RedisRouter implements RedisTransport {
     this.commandPool.close();
     this.subscriberPool.close();
     this.discoveryConnector.close();
+  }
+
+  private forgetSubscriptions(): void {
+    const channels = [...this.subscribedChannels];
+    this.subscribedChannels.clear();
+    channels.forEach(this.listeners.onUnsubscribed);
   }
 
   /**
@@ -159,28 +173,38 @@ export class RedisRouter implements RedisTransport {
     // All keys and channels with the same hash tag are on the same server.
     const bucket = key.slice(0, key.indexOf('}'));
     const address = this.addressByBucket.get(bucket);
-    const response =
-      address === undefined
-        ? this.assignRandomPrimary(bucket).then((primary) => pool.send(primary, command, args))
-        : pool.send(address, command, args);
-    return response.catch((error: Error) => {
-      const [, redirectType, redirectAddress] = /^(MOVED|ASK) \d+ (\S+)/.exec(error.message) ?? [];
-      if (redirectAddress === undefined) {
-        // After any error except NOSCRIPT and TRYAGAIN, forget the address, because the bucket may have moved to
-        // another server.
-        const isAddressValid = /^(NOSCRIPT|TRYAGAIN)/.test(error.message);
-        if (!isAddressValid && this.addressByBucket.delete(bucket)) this.primaries = undefined;
-        throw error;
-      }
-      if (redirectType === 'MOVED') this.addressByBucket.set(bucket, redirectAddress);
-      else pool.send(redirectAddress, 'asking', []).catch(() => undefined);
-      return pool.send(redirectAddress, command, args);
-    });
+    const sendTo = (server: string): Promise<unknown> =>
+      pool.send(server, command, args).catch((error: Error) => {
+        const [, redirectType, target] = /^(MOVED|ASK) \d+ (\S+)/.exec(error.message) ?? [];
+        if (target === undefined) return this.forgetServerAndThrow(server, error);
+        if (redirectType === 'MOVED') this.moveBucket(bucket, target);
+        else pool.send(target, 'asking', []).catch(() => undefined);
+        return pool.send(target, command, args).catch((cause: Error) => this.forgetServerAndThrow(target, cause));
+      });
+    return address === undefined ? this.assignRandomPrimary(bucket).then(sendTo) : sendTo(address);
+  }
+
+  /** Forgets a server that has failed, for all its buckets, because another server may have taken its place. */
+  private forgetServerAndThrow(address: string, error: Error): never {
+    if (/^(NOSCRIPT|TRYAGAIN|MOVED|ASK)/.test(error.message)) throw error;
+    this.failedAddress = address;
+    this.primaries = undefined;
+    for (const [bucket, server] of this.addressByBucket) if (server === address) this.addressByBucket.delete(bucket);
+    throw error;
+  }
+
+  /** A redirect to an unknown node starts a discovery, while a known node can still tell of the new ones. */
+  private moveBucket(bucket: string, address: string): void {
+    const isKnown = this.primaries?.includes(address) || [...this.addressByBucket.values()].includes(address);
+    this.addressByBucket.set(bucket, address);
+    if (!isKnown) this.discover().catch(() => undefined);
   }
 
   /** Picks a primary for a bucket whose server is unknown. In a Cluster, a wrong guess results in a redirect. */
   private async assignRandomPrimary(bucket: string): Promise<string> {
-    const addresses = await this.findPrimaries();
+    const primaries = await this.findPrimaries();
+    const others = primaries.filter((primary) => primary !== this.failedAddress);
+    const addresses = others.length > 0 ? others : primaries;
     // Keep the address if a concurrent request has already chosen one. Otherwise a response from the right node would
     // not confirm the stored address, and `subscribe` could use a wrong node.
     const address = this.addressByBucket.get(bucket) ?? addresses[Math.floor(Math.random() * addresses.length)]!;
@@ -188,13 +212,18 @@ export class RedisRouter implements RedisTransport {
     return address;
   }
 
-  private findPrimaries(): Promise<readonly string[]> {
-    this.primaries ??= this.discoveryConnector
+  private async findPrimaries(): Promise<readonly string[]> {
+    return this.primaries ?? this.discoveryConnector.waitBeforeSending(this.discover());
+  }
+
+  private discover(): Promise<readonly string[]> {
+    this.pendingDiscovery ??= this.discoveryConnector
       .connect((attempt) => this.driver.findPrimaries(attempt))
-      .catch((error: unknown) => {
-        this.primaries = undefined;
-        throw classifyError(error, this.isCluster);
-      });
-    return this.discoveryConnector.waitBeforeSending(this.primaries);
+      .then(
+        (primaries) => (this.primaries = primaries),
+        (error: unknown) => Promise.reject(classifyError(error, this.isCluster)),
+      )
+      .finally(() => (this.pendingDiscovery = undefined));
+    return this.pendingDiscovery;
   }
 }

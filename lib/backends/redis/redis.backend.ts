@@ -22,15 +22,11 @@ import { RedisRouter } from './redis-router.js';
 import type { RedisTransport, RedisTransportListeners } from './redis-transport.interface.js';
 import { isIoredis, resolveOptions, type RedisBackendOptions, type RedisConnection } from './redis.options.js';
 import { sendReservationRequest } from './send-reservation-request.js';
-import { getServerWarnings } from './server-warnings.js';
+import { getServerWarnings, NO_INFO_CONSEQUENCE } from './server-warnings.js';
 import { type StoredClaim, toQueueEntry } from './to-queue-entry.js';
 
 /** The length of the random process id. 12 characters contain 72 random bits. */
 const PROCESS_ID_LENGTH = 12;
-
-const NO_INFO_CONSEQUENCE =
-  'locks work without INFO, but the server settings are not checked, and a caller that waits during a failover may ' +
-  'get a fencing token that is too small. Allow it with +info';
 
 /** The parts of a RedisBackend that last until it is closed. `reopen` replaces them. */
 interface RedisContext {

@@ -2,6 +2,10 @@ export const CLUSTER_NODE_WARNING =
   'the server is a node of a Cluster, but the client is not a Cluster client. ' +
   'Processes with the other kind of client do not see its locks. Set client to a Cluster client.';
 
+export const NO_INFO_CONSEQUENCE =
+  'locks work without INFO, but the server settings are not checked, and a caller that waits during a failover may ' +
+  'get a fencing token that is too small. Allow it with +info';
+
 /**
  * Returns a warning for each server setting that can cause locks to fail or be lost.
  *

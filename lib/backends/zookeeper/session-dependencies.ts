@@ -28,6 +28,14 @@ export interface CloseOptions {
   readonly keepsSession?: boolean;
 }
 
+/** Grants permissions on a node to the clients that have an identity, such as `world:anyone`. */
+export interface AclEntry {
+  /** One bit for each permission. */
+  readonly permissions: number;
+  readonly scheme: string;
+  readonly id: string;
+}
+
 /** A local proxy between the driver of one session and the ZooKeeper servers. See `ZooKeeperRelay`. */
 export interface Relay {
   /** The session timeout in milliseconds: first the requested value, and then the value that the server granted. */
@@ -59,6 +67,8 @@ export interface Relay {
   sync(): Promise<void>;
   /** Resolves to whether a node exists. Like `sync`, this request bypasses the driver. */
   exists(path: string): Promise<boolean>;
+  /** Resolves to the ACL of a node, which the driver cannot read safely. Rejects if the node does not exist. */
+  getAcl(path: string): Promise<readonly AclEntry[]>;
   /**
    * Ends the session if a server is reachable, and closes the driver's connection. Resolves when the connection is
    * closed.

@@ -24,6 +24,12 @@ const CONTAINER = 4;
 /** An ACL that grants all permissions to the authenticated user, and none to anyone else. */
 const CREATOR_ALL_ACL = [{ perms: 31, scheme: 'auth', auth: '' }];
 
+/**
+ * How often the driver gets the address of the relay while it has no connection. Each failed attempt uses two entries,
+ * and a session ends after three or four attempts.
+ */
+const ADDRESS_REPETITIONS = 16;
+
 /** The metadata and the data of a node. */
 export type NodeContent = Stat & { readonly data: string };
 
@@ -51,6 +57,9 @@ export function* splitIntoBatches<T>(items: readonly T[], size: number): Iterabl
  * - `response_counter_limit` is set to its maximum, because a response may arrive in more than ten chunks.
  * - The driver connects only to `ZooKeeperRelay`. Without the relay, the driver would resolve host names after every
  *   response. The relay also ensures that the driver's connection is always closed gracefully.
+ * - At the end of its list of addresses, the driver pauses for up to a third of the session timeout. So it gets a new,
+ *   long list whenever it loses its connection. While it is connected, the list has one entry, because the driver
+ *   parses it after every response. `set_servers` is safe only inside these two listeners, where it closes no socket.
  * - Listeners and callbacks are deferred until the driver has returned, and keep their order. While the driver reports
  *   a lost connection, it still polls the file descriptor of its closed socket. If a listener opened a socket at that
  *   moment, the new socket would reuse that descriptor.
@@ -87,15 +96,22 @@ export class ZooKeeperClient {
   ) {
     const notify = (listener: () => void): void =>
       this.deferCallback(() => void (this.failure === undefined && listener()));
-    handle.on('connect', () => notify(() => listeners.onConnected()));
-    handle.on('connecting', () => notify(() => listeners.onDisconnected()));
+    const repeatedAddress = Array.from({ length: ADDRESS_REPETITIONS }, () => relayAddress).join();
+    handle.on('connect', () => {
+      if (this.failure === undefined) handle.set_servers(relayAddress);
+      notify(() => listeners.onConnected());
+    });
+    handle.on('connecting', () => {
+      if (this.failure === undefined) handle.set_servers(repeatedAddress);
+      notify(() => listeners.onDisconnected());
+    });
     handle.on('close', (_client, code) =>
       notify(() => listeners.onClosed(this.createError(code, 'the session has ended'))),
     );
     // The relay reports deleted nodes. Here, the event only shows that the driver is still reading messages.
     handle.on('deleted', () => (this.lastProgressAt = dependencies.clock.now()));
     handle.init({
-      connect: relayAddress,
+      connect: repeatedAddress,
       timeout: settings.sessionTimeoutMs,
       debug_level: 0,
       host_order_deterministic: false,
@@ -160,7 +176,8 @@ export class ZooKeeperClient {
    * Creates a node unless it already exists. Returns false if its parent does not exist.
    *
    * The driver can only create nodes that are open to all clients. If `auth` is set, a second request in the same
-   * pipeline therefore restricts the node's ACL, unless the node is an ancestor of the root.
+   * pipeline therefore restricts the node's ACL, unless the node is an ancestor of the root. That also affects a node
+   * that exists, so `ZooKeeperSession.verifyRoot` must come first.
    */
   async create(path: string, { container = false } = {}): Promise<boolean> {
     const { auth, root } = this.settings;
@@ -272,9 +289,13 @@ export class ZooKeeperClient {
   /** Creates the error for a result code. The error is a LockConfigError if a retry cannot succeed. */
   private createError(code: number, text: string): Error {
     const authAdvice = 'refused auth. Is the digest scheme enabled on the server?';
+    const accessAdvice =
+      this.settings.auth === undefined
+        ? 'Set auth'
+        : 'Its nodes may belong to another user or password. Restore the earlier auth, or stop all replicas and set a new root';
     const advice = {
       [UNIMPLEMENTED]: 'has no container nodes. Use version 3.5.3 or newer.',
-      [NO_AUTH]: `does not permit access below ${this.settings.root}. Set auth, or grant the privileges listed in docs/backends/zookeeper.md.`,
+      [NO_AUTH]: `does not permit access below ${this.settings.root}. ${accessAdvice}. See "Permissions" in docs/backends/zookeeper.md.`,
       [AUTH_FAILED]: authAdvice,
       [AUTH_FAILED_STATE]: authAdvice,
       [LOCAL_SESSION]: 'creates no ephemeral nodes for local sessions. Set localSessionsUpgradingEnabled=true there.',

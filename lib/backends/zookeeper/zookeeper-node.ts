@@ -130,6 +130,7 @@ export class ZooKeeperNode {
   private async createAndReadQueue(expectsQueue: boolean): Promise<Queue> {
     const { session } = this;
     const { queuePath } = this.spec;
+    if (!expectsQueue) await session.verifyRoot();
     const [before, hasRoot, isCreated, after] = await session.requestWithLease((client) =>
       Promise.all([
         expectsQueue ? client.read(queuePath) : undefined,

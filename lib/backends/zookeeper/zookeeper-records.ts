@@ -117,7 +117,9 @@ export class ZooKeeperRecords implements RecordStore {
    */
   private async create(name: string, data: string): Promise<string | undefined> {
     const path = this.getPath(name);
-    const [hasParent, stat] = await this.request((client) =>
+    const session = await this.getSessions().reserve();
+    await session.verifyRoot();
+    const [hasParent, stat] = await session.request((client) =>
       Promise.all([client.create(path), client.write(path, data, 0)]),
     );
     if (stat !== undefined) return String(stat.mzxid);

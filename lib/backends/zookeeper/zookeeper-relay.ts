@@ -1,6 +1,3 @@
-import { randomInt } from 'node:crypto';
-import type { LookupAddress } from 'node:dns';
-import { lookup } from 'node:dns/promises';
 import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -8,7 +5,9 @@ import type { ResponseTimeouts } from '../../utils/response-timeouts.js';
 import type { Timer } from '../../utils/timer-heap.js';
 import { waitWithTimeout } from '../../utils/wait-with-timeout.js';
 import { MessageReader } from './message-reader.js';
+import type { ServerList } from './server-list.js';
 import {
+  type AclEntry,
   type CloseOptions,
   CONNECT_TIMEOUT_RATIO,
   MAX_IDLE_RATIO,
@@ -24,17 +23,23 @@ import type { ZooKeeperSettings } from './zookeeper.options.js';
  */
 const PING_RATIO = 1 / 32;
 const MAX_SERVER_TIMEOUT_MS = 5_000;
+/** The shortest time that a server gets to resume a session. That takes one round trip to the leader, and no commit. */
+const MIN_RESUME_TIMEOUT_MS = 1_000;
+const RESUME_TIMEOUT_GROWTH = 1.25;
+/** Slows down the reconnects to a server that accepts the session and then closes the connection. */
+const MIN_CONNECT_INTERVAL_MS = 250;
 const CLOSE_TIMEOUT_MS = 1_500;
 const RETRY_DELAY_MS = 50;
 /** The request that ends a session: its length (8), an arbitrary request id, and the opcode -11, in 4 bytes each. */
 const CLOSE_SESSION_REQUEST = Buffer.from('000000087ffffffefffffff5', 'hex');
 /** The positions of the fields in a message. The event type and the path exist only in a watch event. */
-const OFFSETS = { requestId: 4, opcode: 8, resultCode: 16, eventType: 20, eventPath: 32 };
+const OFFSETS = { requestId: 4, opcode: 8, resultCode: 16, responseBody: 20, eventType: 20, eventPath: 32 };
 /** The id of the relay's own requests. The driver never uses it. */
 const RELAY_REQUEST_ID = -16;
 const WATCH_EVENT_ID = -1;
 const PING_ID = -2;
 const EXISTS_OPCODE = 3;
+const GET_ACL_OPCODE = 6;
 const SYNC_OPCODE = 9;
 const NODE_DELETED_EVENT = 2;
 const OK = 0;
@@ -42,7 +47,7 @@ const NO_NODE = -101;
 
 /** A request of the relay that is in flight. */
 interface PendingRequest {
-  resolve(nodeExists: boolean): void;
+  resolve(body: Buffer | undefined): void;
   reject(error: Error): void;
 }
 
@@ -83,17 +88,21 @@ export class ZooKeeperRelay implements Relay {
   private readonly pendingRequests: PendingRequest[] = [];
   /** Closes the connection to the server, unless the server sends data first. */
   private responseTimeout: Timer | undefined;
-  /** The name lookups that were too slow for their connection attempt, by host. The next attempt uses their result. */
-  private readonly slowLookups = new Map<string, Promise<LookupAddress[]>>();
-  /** Selects the next server to try. It starts at a random value, so that clients are spread over the servers. */
-  private serverCursor = randomInt(1_000_000);
+  /** Selects the next server to try. */
+  private serverCursor: number;
+  /** The monotonic time at which a server last responded to a handshake. Undefined until the session exists. */
+  private connectedAt: number | undefined;
+  /** How many handshakes in a row got neither a response nor a refusal in time. */
+  private silentHandshakes = 0;
   private isClosed = false;
 
   constructor(
-    private readonly settings: ZooKeeperSettings,
+    settings: ZooKeeperSettings,
     private readonly clock: SessionClock,
     private readonly timeouts: ResponseTimeouts,
+    private readonly servers: ServerList,
   ) {
+    this.serverCursor = servers.startCursor;
     this.timeoutMs = settings.sessionTimeoutMs;
     this.handshakeSentAt = clock.uptime();
   }
@@ -110,9 +119,15 @@ export class ZooKeeperRelay implements Relay {
     await this.request(encodeRequest(SYNC_OPCODE, '/'));
   }
 
-  exists(path: string): Promise<boolean> {
+  async exists(path: string): Promise<boolean> {
     // The last byte says that the request sets no watch.
-    return this.request(encodeRequest(EXISTS_OPCODE, path, Buffer.of(0)));
+    return (await this.request(encodeRequest(EXISTS_OPCODE, path, Buffer.of(0)))) !== undefined;
+  }
+
+  async getAcl(path: string): Promise<readonly AclEntry[]> {
+    const body = await this.request(encodeRequest(GET_ACL_OPCODE, path));
+    if (body === undefined) throw new Error(`another client has deleted ${path}`);
+    return decodeAcl(body);
   }
 
   /**
@@ -137,7 +152,7 @@ export class ZooKeeperRelay implements Relay {
   }
 
   private get connectTimeoutMs(): number {
-    return Math.min(MAX_SERVER_TIMEOUT_MS, this.timeoutMs * CONNECT_TIMEOUT_RATIO);
+    return this.timeoutMs * CONNECT_TIMEOUT_RATIO;
   }
 
   /**
@@ -170,8 +185,8 @@ export class ZooKeeperRelay implements Relay {
     if (!isConnected) driver.end();
   }
 
-  /** Sends a request of the relay. Resolves to false if the server responds that the node does not exist. */
-  private request(message: Buffer): Promise<boolean> {
+  /** Sends a request of the relay. Resolves to the body of the response, or to undefined if the node is missing. */
+  private request(message: Buffer): Promise<Buffer | undefined> {
     if (this.isClosed || this.handshakeChunks !== undefined || this.serverSocket?.writable !== true)
       return Promise.reject(new Error('no connection to ZooKeeper'));
     return new Promise((resolve, reject) => {
@@ -220,7 +235,8 @@ export class ZooKeeperRelay implements Relay {
       }
       const request = this.pendingRequests.shift();
       const code = message.readInt32BE(OFFSETS.resultCode);
-      if (code === OK || code === NO_NODE) request?.resolve(code === OK);
+      if (code === OK) request?.resolve(message.subarray(OFFSETS.responseBody));
+      else if (code === NO_NODE) request?.resolve(undefined);
       else request?.reject(new Error(`ZooKeeper refused a request (${code})`));
       // The driver must not consider its connection idle (see `MAX_IDLE_RATIO`). It accepts a ping response at any
       // time.
@@ -236,46 +252,52 @@ export class ZooKeeperRelay implements Relay {
   }
 
   /**
-   * Tries the servers in turn until one responds to the driver's handshake. The relay retries by itself, because
-   * servers close connections during a leader election, and the driver would then wait for a third of the session
-   * timeout. Returns false if the driver has disconnected or the relay was closed.
+   * Tries the servers in turn until one responds to the driver's handshake. During a leader election, all of them
+   * close the connection. Returns false if the driver has disconnected or the relay was closed.
    */
   private async connectToAnyServer(driver: Socket): Promise<boolean> {
-    const { connectTimeoutMs, timeouts } = this;
-    const { servers } = this.settings;
-    const isDriverWaiting = (): boolean => driver.writable && !this.isClosed;
-    while (isDriverWaiting()) {
-      const { host, port } = servers[this.serverCursor % servers.length]!;
-      const round = Math.floor(this.serverCursor / servers.length);
-      this.serverCursor += 1;
-      const perServerMs = connectTimeoutMs / servers.length;
-      const addresses = await this.resolveHost(host, perServerMs);
-      // A host name may resolve to several servers. Each round through the host names tries the next address.
-      const address = addresses[round % addresses.length]?.address;
-      if (address !== undefined) {
-        const server = connect({ host: address, port, noDelay: true, keepAlive: true });
-        // This listener is never removed, because an `error` event without a listener would crash the process.
-        server.on('error', () => undefined);
-        const connecting = once(server, 'connect');
-        const isConnected = await waitWithTimeout(timeouts, perServerMs / addresses.length, connecting).catch(
-          () => false,
-        );
-        if (isConnected && isDriverWaiting() && (await this.performHandshake(driver, server))) return true;
-        server.destroy();
-      }
-      await sleep(RETRY_DELAY_MS, undefined, { ref: false });
+    const { clock, connectedAt = -Infinity } = this;
+    let delayMs = connectedAt + MIN_CONNECT_INTERVAL_MS - clock.now();
+    for (; ; delayMs = RETRY_DELAY_MS) {
+      if (delayMs > 0) await sleep(delayMs, undefined, { ref: false });
+      if (!this.isWaiting(driver)) return false;
+      if (await this.connectToNextServer(driver)) return true;
     }
-    return false;
   }
 
-  /** Returns the addresses of a host, or none if the lookup fails or takes longer than `timeoutMs`. */
-  private resolveHost(host: string, timeoutMs: number): Promise<LookupAddress[]> {
-    const addresses = this.slowLookups.get(host) ?? lookup(host, { all: true }).catch(() => []);
-    this.slowLookups.delete(host);
-    return waitWithTimeout(this.timeouts, timeoutMs, addresses, () => {
-      this.slowLookups.set(host, addresses);
-      return [];
-    });
+  private async connectToNextServer(driver: Socket): Promise<boolean> {
+    const { timeouts } = this;
+    const roundMs = Math.min(MAX_SERVER_TIMEOUT_MS, this.connectTimeoutMs);
+    const cursor = this.serverCursor++;
+    const next = await this.servers.resolve(cursor, roundMs);
+    if (next === undefined) return false;
+    // While a silent server is waited for, the leases of the session run out. So the relay moves on early, and
+    // becomes more patient only if no server is fast enough.
+    const isUrgent = this.connectedAt !== undefined && next.count > 1;
+    const handshakeMs = isUrgent ? MIN_RESUME_TIMEOUT_MS * RESUME_TIMEOUT_GROWTH ** this.silentHandshakes : roundMs;
+    const server = connect({ ...next.address, noDelay: true, keepAlive: true });
+    // This listener is never removed, because an `error` event without a listener would crash the process.
+    server.on('error', () => undefined);
+    const isConnected = await waitWithTimeout(timeouts, roundMs / next.count, once(server, 'connect')).catch(
+      () => false,
+    );
+    let hasResponded: boolean | undefined;
+    if (isConnected && this.isWaiting(driver)) {
+      hasResponded = await waitWithTimeout(timeouts, handshakeMs, this.performHandshake(driver, server));
+      if (hasResponded === undefined) this.silentHandshakes += 1;
+      else if (this.isWaiting(driver)) this.silentHandshakes = 0;
+    }
+    if (!hasResponded) {
+      server.destroy();
+      return false;
+    }
+    this.connectedAt = this.clock.now();
+    this.servers.recordResponse(cursor);
+    return true;
+  }
+
+  private isWaiting(driver: Socket): boolean {
+    return driver.writable && !this.isClosed;
   }
 
   /**
@@ -321,6 +343,19 @@ function encodeRequest(opcode: number, path: string, furtherFields: Buffer = Buf
   message.writeInt32BE(opcode, OFFSETS.opcode);
   message.writeInt32BE(pathBytes.length, OFFSETS.opcode + 4);
   return message;
+}
+
+/** Decodes the number of entries, and for each its permissions, its scheme and its id. A text follows its length. */
+function decodeAcl(body: Buffer): AclEntry[] {
+  let offset = 0;
+  const read = (length: number): Buffer => body.subarray(offset, (offset += length));
+  const readInteger = (): number => read(4).readInt32BE();
+  const readText = (): string => read(Math.max(0, readInteger())).toString();
+  return Array.from({ length: readInteger() }, () => ({
+    permissions: readInteger(),
+    scheme: readText(),
+    id: readText(),
+  }));
 }
 
 function isDeletionEvent(watchEvent: Buffer): boolean {

@@ -1,3 +1,4 @@
+import { LockConfigError } from '../../errors/lock-config.error.js';
 import type { TimerHandle } from '../../utils/clock.js';
 import { waitWithTimeout } from '../../utils/wait-with-timeout.js';
 import { type RequestPriority, RequestWindow } from './request-window.js';
@@ -11,6 +12,9 @@ import type { ZooKeeperSettings } from './zookeeper.options.js';
 /** The fraction of the session timeout for which a withdrawal may have to wait behind other requests. */
 const WINDOW_PERIOD_RATIO = 1 / 16;
 const NO_CONNECTION = 'no connection to ZooKeeper';
+/** The ACL schemes that match a client without a login. */
+const ANONYMOUS_SCHEMES = ['world', 'ip'];
+const READ_PERMISSION = 1;
 
 /**
  * One ZooKeeper session. When the session ends, the nodes of its claims are deleted. No other session takes the nodes
@@ -65,6 +69,8 @@ export class ZooKeeperSession {
   private scheduledConfirmation: Promise<void> | undefined;
   /** Resolves when the most recent confirmation has succeeded or failed. */
   private lastConfirmation: Promise<void> = Promise.resolve();
+  /** The pending or successful result of `verifyRoot`. */
+  private rootVerification: Promise<void> | undefined;
 
   /**
    * Creates a session and starts connecting. Does not wait for the connection.
@@ -78,7 +84,7 @@ export class ZooKeeperSession {
   }
 
   private constructor(
-    settings: ZooKeeperSettings,
+    private readonly settings: ZooKeeperSettings,
     private readonly dependencies: SessionDependencies,
     private readonly relay: Relay,
     address: string,
@@ -212,6 +218,21 @@ export class ZooKeeperSession {
     return this.watches.isSet(path) || this.requestThroughRelay((relay) => relay.exists(path));
   }
 
+  /**
+   * With `auth`, makes sure that only clients with a login can change the root. Otherwise, replicas without `auth` may
+   * still use it, and could not release a key whose queue this session has restricted.
+   *
+   * @throws LockConfigError if the root is open, and has been used.
+   */
+  async verifyRoot(): Promise<void> {
+    if (this.settings.auth === undefined) return;
+    this.rootVerification ??= this.restrictUnusedRoot().catch((error: unknown) => {
+      this.rootVerification = undefined;
+      throw error;
+    });
+    await this.rootVerification;
+  }
+
   /** Ends the session in this process, rejects its requests and triggers its watches. */
   end(reason: Error, options: CloseOptions = {}): void {
     if (this.hasEnded) return;
@@ -228,6 +249,27 @@ export class ZooKeeperSession {
     });
     this.notifyStateChange();
     this.watches.triggerAll();
+  }
+
+  private async restrictUnusedRoot(): Promise<void> {
+    const { root } = this.settings;
+    // The ACL is read second. A replica that is just creating the root restricts it before it adds a child.
+    const node = await this.request((client) => client.read(root));
+    if (node !== undefined) {
+      const acl = await this.requestThroughRelay((relay) => relay.getAcl(root));
+      const open = acl.find(
+        ({ scheme, permissions }) => ANONYMOUS_SCHEMES.includes(scheme) && permissions > READ_PERMISSION,
+      );
+      if (open === undefined) return;
+      if (node.cversion !== 0) {
+        throw new LockConfigError(
+          `ZooKeeperBackend: auth is set, but ${root} is open to clients without a login (${open.scheme}:${open.id}). ` +
+            'Stop all replicas that have no auth. Then restrict its ACL, or start all replicas with a new root. ' +
+            'See "Permissions" in docs/backends/zookeeper.md.',
+        );
+      }
+    }
+    await this.request((client) => client.createWithAncestors());
   }
 
   /**

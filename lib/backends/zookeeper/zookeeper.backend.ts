@@ -9,6 +9,7 @@ import type { RecordStore } from '../../core/contract/record-store.interface.js'
 import { ResponseTimeouts } from '../../utils/response-timeouts.js';
 import { decodeNodeName, encodeNodeName, parseClaimData, parseQueue } from './node-names.js';
 import { QueueReaper } from './queue-reaper.js';
+import { ServerList } from './server-list.js';
 import { type SessionDependencies, systemDependencies } from './session-dependencies.js';
 import { SessionPool } from './session-pool.js';
 import { ZooKeeperClaim, type ZooKeeperContext } from './zookeeper-claim.js';
@@ -34,6 +35,7 @@ const NODES_PER_BATCH = 500;
  */
 export class ZooKeeperBackend implements LockBackend {
   readonly name = 'zookeeper';
+  readonly leaseOption: string = "sessionTimeoutMs (up to the servers' maxSessionTimeout)";
   /**
    * This many attempts fill the largest `RequestWindow`. Further attempts would only wait for room, and in a busy
    * process they would wait so long that all grants arrive too late.
@@ -52,11 +54,13 @@ export class ZooKeeperBackend implements LockBackend {
    */
   constructor(options: ZooKeeperBackendOptions, dependencies: Partial<SessionDependencies> = {}) {
     const settings = resolveOptions(options);
+    const timeouts = new ResponseTimeouts(dependencies.clock);
+    const servers = new ServerList(settings.servers, timeouts);
     const resolvedDependencies: SessionDependencies = {
       ...systemDependencies,
-      timeouts: new ResponseTimeouts(dependencies.clock),
+      timeouts,
       createDriverHandle,
-      createRelay: (...args) => new ZooKeeperRelay(...args),
+      createRelay: (...args) => new ZooKeeperRelay(...args, servers),
       ...dependencies,
     };
     this.createContext = () => {

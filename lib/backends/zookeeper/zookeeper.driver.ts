@@ -35,6 +35,7 @@ export interface DriverHandle {
   on(event: 'connect' | 'connecting' | 'deleted', listener: () => void): unknown;
   on(event: 'close', listener: (client: unknown, code: number) => void): unknown;
   init(config: { readonly connect: string; readonly timeout: number; readonly [option: string]: unknown }): unknown;
+  set_servers(connect: string): number;
   add_auth(scheme: string, auth: string, done: DriverCallback): number;
   a_create(path: string, data: string, flags: number, done: DriverCallback<[path: string]>): number;
   a_delete_(path: string, version: number, done: DriverCallback): number;

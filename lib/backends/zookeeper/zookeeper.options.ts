@@ -21,7 +21,8 @@ export interface ZooKeeperBackendOptions {
   /**
    * How long ZooKeeper keeps the session and its locks after this process stops responding, in milliseconds. The
    * minimum is 100. The server may grant a shorter or longer timeout than you request: by default, the server allows 2
-   * to 20 times its `tickTime`. The lease of every lock is half of the granted timeout.
+   * to 20 times its `tickTime`. The lease of every lock is half of the granted timeout. To keep locks when the host
+   * of the ZooKeeper leader goes silent, set it to four times `syncLimit × tickTime`, which is usually 40,000.
    *
    * @default 10000
    */
@@ -35,7 +36,8 @@ export interface ZooKeeperBackendOptions {
   readonly root?: string | undefined;
   /**
    * The credentials for ZooKeeper's digest authentication. Only the given user can access the nodes that are created
-   * under `root`. By default, the backend does not authenticate, and its nodes are open to all clients.
+   * under `root`. By default, the backend does not authenticate, and its nodes are open to all clients. Locks
+   * fail with a LockConfigError if `root` has been used without these credentials.
    */
   readonly auth?: { readonly user: string; readonly password: string } | undefined;
 }

@@ -9,7 +9,7 @@ export const checkCommand: Command<CheckOutput> = {
   name: 'check',
   summary: 'Check that the server is set up for locks, for example before a deploy',
   options: ['strict', 'fence-table'],
-  acceptsEmptyFile: true,
+  actsAsApplication: true,
 
   async run({ target, locks, options: { url, fenceTable, strict } }) {
     const checks = await runChecks(target, locks, { url, fenceTable });

@@ -44,6 +44,12 @@ export interface LockBackend {
   readonly name: string;
 
   /**
+   * What an error tells users to increase when a lease has expired. A backend that grants another lease than the
+   * requested one names its own option here. Default: `'leaseMs'`.
+   */
+  readonly leaseOption?: string;
+
+  /**
    * Warnings about settings of the connected servers that may cause lost locks, one sentence each. The list is
    * undefined or empty if there are no warnings.
    */

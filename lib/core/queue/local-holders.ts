@@ -156,7 +156,8 @@ export class LocalHolders implements LockReleaser<LocalClaim> {
     if (lock.loss !== undefined) return;
     const now = clock.now();
     const details = { lateMs: runtime.timers.lateMs, unconfirmedMs: lock.claim.lease.unconfirmedMs };
-    const description = reason === 'lease-expired' ? describeLeaseExpiry(details) : undefined;
+    const description =
+      reason === 'lease-expired' ? describeLeaseExpiry(details, runtime.backend.leaseOption) : undefined;
     lock.markLost(new LockLostError(key, reason, description));
     runtime.recordLoss({ key, operation: lock.request.operation, reason, at: now, ...details });
     const heldMs = now - lock.acquiredAt;

@@ -223,7 +223,7 @@ export class ProcessReporter implements ShutdownListener {
     this.lastSeenLoss = losses.at(-1);
     const abandoned = newLosses.filter(({ reason }) => reason === 'closed');
     const others = newLosses.filter(({ reason }) => reason !== 'closed');
-    if (others.length > 0) warn(formatLossWarning(others));
+    if (others.length > 0) warn(formatLossWarning(others, runtime.backend.leaseOption));
     if (abandoned.length > 0) warn(formatShutdownWarning(abandoned));
     return newLosses;
   }
@@ -403,9 +403,9 @@ function describeLastFailure({ lastAt, lastError }: FailedCalls, now: number): P
  * Returns one log message that explains the first loss and counts the others, because a process may lose thousands of
  * locks at once after a pause.
  */
-function formatLossWarning([first, ...others]: readonly Loss[]): string {
+function formatLossWarning([first, ...others]: readonly Loss[], leaseOption: string | undefined): string {
   const { key, reason, operation } = first!;
-  const description = reason === 'lease-expired' ? describeLeaseExpiry(first!) : undefined;
+  const description = reason === 'lease-expired' ? describeLeaseExpiry(first!, leaseOption) : undefined;
   const { message } = new LockLostError(key, reason, description);
   const suffix = others.length === 0 ? '' : ` Other locks that were lost at the same time: ${others.length}.`;
   return `${operation === undefined ? '' : `${operation}: `}${message}${suffix}`;

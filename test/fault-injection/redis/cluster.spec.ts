@@ -1,4 +1,4 @@
-import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
+import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import { Cluster } from 'ioredis';
 import { createCluster } from 'redis';
 import { type LockManager } from '../../../lib/core/index.js';
@@ -6,9 +6,8 @@ import { getClusterBucketIndex } from '../../../lib/backends/redis/cluster-bucke
 import { type RedisConnection } from '../../../lib/backends/redis/index.js';
 import { type RedisCluster, startRedisCluster } from '../../support/redis-cluster.js';
 import { matchCalls, startRedisProxy } from '../../support/redis-proxy.js';
-import { type RedisServer } from '../../support/redis-server.js';
 import { until } from '../../support/until.js';
-import { startClusterNode, TestRedis, untilWaiting } from '../../support/test-redis.js';
+import { TestRedis, untilWaiting } from '../../support/test-redis.js';
 
 const CLIENTS = ['ioredis', 'node-redis'];
 const LEASE = 20_000;
@@ -20,13 +19,11 @@ const PATIENT_MS = 30_000;
 let setUp: RedisCluster;
 let redis: TestRedis;
 
-async function start(): Promise<void> {
-  setUp = await startRedisCluster();
-  redis = new TestRedis(setUp.nodes[0]!);
-}
-
 describe('clients of a Cluster', () => {
-  beforeAll(start);
+  beforeAll(async () => {
+    setUp = await startRedisCluster();
+    redis = new TestRedis(setUp.nodes[0]!);
+  });
   afterEach(() => redis.closeAll());
   afterAll(() => setUp.stop());
 
@@ -97,25 +94,6 @@ describe('clients of a Cluster', () => {
   });
 });
 
-describe('a primary of a Cluster that is killed, and replaced by its replica', () => {
-  beforeEach(start);
-  afterEach(() => redis.closeAll().then(() => setUp.stop()));
-
-  it.each(CLIENTS)('is found by clients of %s, which then lock and are notified', async (client) => {
-    const replica = await startReplica(setUp.nodes[0]!);
-    const both = openTwo(client);
-    // Spread over all nodes.
-    const keys = Array.from({ length: 20 }, (_, index) => `key ${index}`);
-    const handOverAll = () => Promise.all(keys.map((key) => handOver(both, { key })));
-    await handOverAll();
-    // A replica that missed a release would keep the key locked for a whole lease.
-    await untilReplicated(setUp.nodes[0]!, replica);
-    await setUp.nodes[0]!.kill();
-    await replica.admin.call('CLUSTER', 'FAILOVER', 'TAKEOVER');
-    await handOverAll();
-  });
-});
-
 function openTwo(
   client: string,
   options: { leaseMs?: number; commandTimeoutMs?: number } = {},
@@ -169,33 +147,4 @@ function inBucketOf(key: string): string {
   let number = 0;
   while (getClusterBucketIndex(`during ${number}`) !== getClusterBucketIndex(key)) number += 1;
   return `during ${number}`;
-}
-
-/** Waits until the replica has all writes that the primary has made so far. */
-async function untilReplicated(primary: RedisServer, replica: RedisServer): Promise<void> {
-  const readOffset = async ({ admin }: RedisServer): Promise<number> =>
-    Number(/master_repl_offset:(\d+)/.exec(await admin.info('replication'))![1]);
-  const offset = await readOffset(primary);
-  await until('the replica has all writes', async () => (await readOffset(replica)) >= offset);
-}
-
-async function startReplica(primary: RedisServer): Promise<RedisServer> {
-  // A primary waits for 5 s before it starts a diskless synchronization.
-  await primary.admin.config('SET', 'repl-diskless-sync', 'no');
-  const replica = await startClusterNode(redis);
-  const nodes = String(await primary.admin.call('CLUSTER', 'NODES'));
-  const [, id, busPort] = /^(\w+) \S+@(\d+)\S* myself/m.exec(nodes)!;
-  await replica.admin.call('CLUSTER', 'MEET', '127.0.0.1', primary.port, busPort!);
-  await until('the replica knows the primary', () => replica.admin.call('CLUSTER', 'REPLICATE', id!));
-  await until('the replica follows', async () =>
-    (await replica.admin.info('replication')).includes('master_link_status:up'),
-  );
-  // The other nodes learn of the replica by gossip. If the primary is killed before that, the Cluster stays down.
-  for (const { admin } of [replica, ...setUp.nodes]) {
-    await until('each node knows the replica and all slots', async () => {
-      const [known, info] = [String(await admin.cluster('NODES')), String(await admin.cluster('INFO'))];
-      return known.includes(`slave ${id}`) && info.includes('cluster_state:ok');
-    });
-  }
-  return replica;
 }

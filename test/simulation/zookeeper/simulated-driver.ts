@@ -37,9 +37,13 @@ export class SimulatedDriver implements DriverHandle {
   }
 
   init({ connect, timeout }: { readonly connect: string; readonly timeout: number }): void {
-    this.relay = this.relayAt(connect);
+    this.relay = this.relayAt(connect.split(',')[0]!);
     this.timeout = timeout;
     this.connect();
+  }
+
+  set_servers(): number {
+    return 0;
   }
 
   add_auth(): number {

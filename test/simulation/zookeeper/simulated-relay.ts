@@ -9,6 +9,7 @@ import { type ConnectRequest, NO_NODE, OK, type Request, type Response } from '.
 import { type DriverEnd, type NetworkLink, Wire } from './wire.js';
 
 const RETRY_MS = 50;
+const MIN_RESUME_TIMEOUT_MS = 1_000;
 
 /**
  * Behaves as `ZooKeeperRelay` does: tries one server after another, and leaves a server that is silent for too long.
@@ -20,6 +21,7 @@ export class SimulatedRelay implements Relay {
   /** When the driver connected. Infinity while it has no connection. */
   private since = Infinity;
   private closed = false;
+  private hasConnected = false;
   /**
    * Has an entry for each request in flight: undefined for the driver's, and a callback for the relay's own. The callback
    * gets no response if the connection ends first. Undefined until connected.
@@ -76,6 +78,7 @@ export class SimulatedRelay implements Relay {
         ...driver,
         onConnected: (session, timeoutMs) => {
           welcome = true;
+          this.hasConnected = true;
           this.inFlight = [];
           late.cancel();
           this.listen(wire);
@@ -97,7 +100,9 @@ export class SimulatedRelay implements Relay {
         },
       });
       this.current = wire;
-      const late = clock.setTimeout(() => wire.lose(), until - clock.now());
+      const isUrgent = this.hasConnected && members.length > 1;
+      const handshakeMs = isUrgent ? MIN_RESUME_TIMEOUT_MS + (clock.now() - this.since) / 4 : Infinity;
+      const late = clock.setTimeout(() => wire.lose(), Math.min(handshakeMs, until - clock.now()));
       wire.open(connectRequest);
     };
     attempt();
@@ -115,6 +120,10 @@ export class SimulatedRelay implements Relay {
 
   exists(path: string): Promise<boolean> {
     return this.request({ kind: 'get', path });
+  }
+
+  getAcl(): never {
+    throw new Error('the simulation has no authentication');
   }
 
   private request(request: Request): Promise<boolean> {

@@ -86,8 +86,8 @@ describe('arguments', () => {
     const env = { NESTJS_LOCKED_URL: URL, NESTJS_LOCKED_PREFIX: 'shop', NESTJS_LOCKED_TABLE: '' };
     await run(['list'], { env });
     await run(['list', '--url', 'redis://other', '--prefix', 'mail'], { env });
-    expect(opened).toEqual([
-      { url: URL, prefix: 'shop' },
+    expect(opened).toMatchObject([
+      { url: URL, prefix: 'shop', table: undefined },
       { url: 'redis://other', prefix: 'mail' },
     ]);
   });
@@ -101,6 +101,7 @@ describe('arguments', () => {
 
   it.each([
     [[], 'No command was given'],
+    [['list', '--redis-client=s3cret'], '--redis-client must be cluster or standalone'],
     [['s3cret'], 'Unknown command'],
     [['list', '--password=s3cret'], 'Unknown option --password'],
     [['list', '--urlredis:s3cret'], 'Unknown option.'],

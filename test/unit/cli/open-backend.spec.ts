@@ -56,7 +56,7 @@ describe('openBackend', () => {
     expect(existsSync(file)).toBe(false);
     writeFileSync(file, '');
     await expect(openBackend({ url })).rejects.toThrow('The SQLite file is empty');
-    const { backend } = await openBackend({ url, acceptsEmptyFile: true });
+    const { backend } = await openBackend({ url, actsAsApplication: true });
     await backend.close?.();
     expect(backend.name).toBe('sqlite');
   });

@@ -1,7 +1,8 @@
-import type { Cluster, Redis, RedisOptions } from 'ioredis';
+import type { Cluster, ClusterOptions, Redis, RedisOptions } from 'ioredis';
 import { LockConfigError } from '../../../errors/lock-config.error.js';
 import { onAbort } from '../../../utils/abort.js';
 import type { IoredisConnection } from '../redis.options.js';
+import { ClusterDiscovery, type ClusterNodes } from './cluster-discovery.js';
 import {
   formatAddress,
   type ConnectAttempt,
@@ -10,6 +11,7 @@ import {
   type RedisDriver,
   type ServerAddress,
   parseAddress,
+  rotateSeeds,
 } from './redis-driver.interface.js';
 
 /**
@@ -53,9 +55,20 @@ const OPTION_OVERRIDES: object = {
   replyMapping: 'legacy',
 };
 
-/** The private member of a client with which ioredis opens its connections to sentinels. */
+/** Makes a Cluster client connect to a discovered node as ioredis itself does: by its name, which TLS may need. */
+const DISCOVERED_NODE_OPTIONS: Pick<ClusterOptions, 'useSRVRecords' | 'dnsLookup'> = {
+  useSRVRecords: false,
+  dnsLookup: (host, done) => done(null, host),
+};
+
+type Sentinels = NonNullable<RedisOptions['sentinels']>;
+
+/** The private member of a client with which ioredis finds sentinels, and connects to them. */
 interface ClientInternals {
-  readonly connector?: { connectToSentinel?: (address: unknown, options?: object) => Redis };
+  readonly connector?: {
+    readonly sentinelIterator?: { readonly sentinels: Sentinels; add(sentinel: Sentinels[number]): boolean };
+    connectToSentinel?: (address: unknown, options?: object) => Redis;
+  };
 }
 
 /**
@@ -68,12 +81,19 @@ export function createIoredisDriver(connection: IoredisConnection): RedisDriver 
   }
   ioredisImport ??= importIoredis();
   ioredisImport.catch(() => undefined);
+  /** The sentinel that has answered last, and those that it has reported. */
+  let knownSentinels: Sentinels = [];
   return {
     isCluster: false,
     connectTimeoutMs: getConnectTimeoutMs(connection),
     findPrimaries: async () => ['the primary'],
-    connect: async (_address, listeners, attempt) =>
-      connect(await createClient(connection, attempt), listeners, attempt.signal),
+    connect: async (_address, listeners, attempt) => {
+      const redis = await createClient(connection, knownSentinels, attempt);
+      const reported = collectReportedSentinels(redis);
+      const client = await connect(redis, listeners, attempt.signal);
+      knownSentinels = [...getSentinels(redis).slice(0, 1), ...reported];
+      return client;
+    },
   };
 }
 
@@ -97,25 +117,58 @@ function getConnectTimeoutMs(connection: IoredisConnection): number | undefined 
   return Number(new URL(connection.url, 'redis://localhost').searchParams.get('connectTimeout')) || undefined;
 }
 
-async function createClient(connection: IoredisConnection, { index }: ConnectAttempt): Promise<Redis> {
+async function createClient(
+  connection: IoredisConnection,
+  knownSentinels: Sentinels,
+  attempt: ConnectAttempt,
+): Promise<Redis> {
   if ('client' in connection) {
     const client = connection.client as Redis;
-    return assertNotMock(client.duplicate({ ...OPTION_OVERRIDES, ...rotateSentinels(client.options, index) }));
+    const sentinels = selectSentinels(
+      client.options,
+      knownSentinels.length > 0 ? knownSentinels : getSentinels(client),
+      attempt,
+    );
+    return assertNotMock(client.duplicate({ ...OPTION_OVERRIDES, ...sentinels }));
   }
   const Redis = await ioredisImport!;
   if (typeof Redis !== 'function') throw createMockError();
   // Parse the URL into options first, because ioredis would give the query parameters of the URL precedence over
   // `OPTION_OVERRIDES`.
   const options = 'url' in connection ? parseUrl(Redis, connection.url) : connection.options;
-  const allOptions = { ...options, ...OPTION_OVERRIDES, ...rotateSentinels(options, index) };
+  const allOptions = { ...options, ...OPTION_OVERRIDES, ...selectSentinels(options, knownSentinels, attempt) };
   return assertNotMock(new Redis(allOptions as RedisOptions & { replyMapping: 'legacy' }));
 }
 
-/** Lets each attempt begin with another sentinel, because ioredis does not get past a sentinel that hangs. */
-function rotateSentinels({ sentinels }: RedisOptions = {}, attemptIndex: number): object {
-  if (!sentinels?.length) return {};
-  const start = attemptIndex % sentinels.length;
-  return { sentinels: [...sentinels.slice(start), ...sentinels.slice(0, start)] };
+/** Returns the sentinels that a client was given or has ever discovered, first the one that has answered. */
+function getSentinels(client: Redis): Sentinels {
+  return (client as unknown as ClientInternals).connector?.sentinelIterator?.sentinels ?? [];
+}
+
+/** Returns a list that receives the sentinels of which the client is told while it connects. */
+function collectReportedSentinels(client: Redis): Sentinels {
+  const reported: Sentinels = [];
+  const iterator = (client as unknown as ClientInternals).connector?.sentinelIterator;
+  if (iterator === undefined) return reported;
+  const add = iterator.add.bind(iterator);
+  iterator.add = (sentinel) => {
+    reported.push(sentinel);
+    return add(sentinel);
+  };
+  return reported;
+}
+
+/**
+ * Returns the option `sentinels` for an attempt. The configured ones come first, beginning with the one that has
+ * answered last, because a remembered address may serve another primary of the same name by now.
+ */
+function selectSentinels(options: RedisOptions | undefined, known: Sentinels, attempt: ConnectAttempt): object {
+  const configured = options?.sentinels;
+  if (!configured?.length) return {};
+  const toName = ({ host, port }: Sentinels[number] = {}): string => `${host}:${port}`;
+  const preferred = configured.filter((sentinel) => toName(sentinel) === toName(known[0]));
+  const byName = new Map([...preferred, ...configured, ...known].map((sentinel) => [toName(sentinel), sentinel]));
+  return { sentinels: rotateSeeds([...byName.values()], attempt) };
 }
 
 /** Returns a client that was just created with `lazyConnect`. Only a real client then has the status `wait`. */
@@ -140,37 +193,41 @@ function parseUrl(Client: typeof Redis, url: string): RedisOptions {
 function createClusterDriver(client: Cluster): RedisDriver {
   /** The client of an arbitrary node. This client is duplicated to connect to other nodes. Set by `findPrimaries`. */
   let templateClient: Redis | undefined;
+  const queryNodes = async (seed: string | undefined, signal: AbortSignal): Promise<ClusterNodes> => {
+    const options: object = {
+      lazyConnect: true,
+      enableReadyCheck: false,
+      shardedSubscribers: false,
+      slotsRefreshTimeout: MAX_TIMEOUT_MS,
+      clusterRetryStrategy: () => null,
+      // ioredis 5 does not merge these options with those of the client.
+      redisOptions: { ...client.options?.redisOptions, ...OPTION_OVERRIDES },
+      ...(seed !== undefined && DISCOVERED_NODE_OPTIONS),
+    };
+    const cluster = assertNotMock(client.duplicate(seed === undefined ? [] : [parseAddress(seed)], options) as Cluster);
+    onAbort(signal, () => cluster.disconnect());
+    // ioredis queries the slots through a duplicate of a node's client, which `disconnect` does not close.
+    cluster.on('+node', (node: Redis) => {
+      node.duplicate = closeResultsOnAbort(node.duplicate.bind(node), signal) as Redis['duplicate'];
+    });
+    let lastError: Error | undefined;
+    cluster.on('error', (error) => (lastError = error));
+    try {
+      await cluster.connect();
+      const primaries = cluster.nodes('master');
+      templateClient = primaries[0]?.duplicate() ?? templateClient;
+      return { primaries: primaries.map(getAddress), replicas: cluster.nodes('slave').map(getAddress) };
+    } catch (error) {
+      throw lastError ?? error;
+    } finally {
+      cluster.disconnect();
+    }
+  };
   return {
     isCluster: true,
     connectTimeoutMs: client.options?.redisOptions?.connectTimeout,
-    findPrimaries: async ({ signal }) => {
-      const options = {
-        lazyConnect: true,
-        enableReadyCheck: false,
-        shardedSubscribers: false,
-        slotsRefreshTimeout: MAX_TIMEOUT_MS,
-        clusterRetryStrategy: () => null,
-        redisOptions: OPTION_OVERRIDES,
-      };
-      const cluster = assertNotMock(client.duplicate([], options) as Cluster);
-      onAbort(signal, () => cluster.disconnect());
-      // ioredis queries the slots through a duplicate of a node's client, which `disconnect` does not close.
-      cluster.on('+node', (node: Redis) => {
-        node.duplicate = closeResultsOnAbort(node.duplicate.bind(node), signal) as Redis['duplicate'];
-      });
-      let lastError: Error | undefined;
-      cluster.on('error', (error) => (lastError = error));
-      try {
-        await cluster.connect();
-        const nodes = cluster.nodes('master');
-        templateClient = nodes[0]?.duplicate();
-        return nodes.map(({ options }) => formatAddress(options as ServerAddress));
-      } catch (error) {
-        throw lastError ?? error;
-      } finally {
-        cluster.disconnect();
-      }
-    },
+    // A mock may have no method `nodes`. It is refused by `queryNodes`.
+    findPrimaries: new ClusterDiscovery(queryNodes, () => client.nodes?.()?.map(getAddress) ?? []).findPrimaries,
     connect: async (address, listeners, { signal }) => {
       const { natMap, redisOptions } = client.options;
       const mappedAddress = typeof natMap === 'function' ? natMap(address) : natMap?.[address];
@@ -185,6 +242,10 @@ function createClusterDriver(client: Cluster): RedisDriver {
       );
     },
   };
+}
+
+function getAddress({ options }: Redis): string {
+  return formatAddress(options as ServerAddress);
 }
 
 /** Wraps a function with which ioredis creates clients for its own use, so that they end with the attempt. */

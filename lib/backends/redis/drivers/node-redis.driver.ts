@@ -3,6 +3,7 @@ import type { RedisClientType, RedisClusterType, RedisSentinelType } from 'redis
 import { LockConfigError } from '../../../errors/lock-config.error.js';
 import { onAbort } from '../../../utils/abort.js';
 import type { NodeRedisClient } from '../redis.options.js';
+import { ClusterDiscovery, type ClusterNodes } from './cluster-discovery.js';
 import {
   formatAddress,
   type DriverClient,
@@ -18,7 +19,7 @@ type ServerClient = Pick<
   'options' | 'connect' | 'destroy' | 'isOpen' | 'sendCommand' | 'sSubscribe' | 'subscribe' | 'unref'
 > &
   EventEmitter & { duplicate(options: object): ServerClient };
-type ClusterClient = Pick<RedisClusterType, '_options' | 'masters'> &
+type ClusterClient = Pick<RedisClusterType, '_options' | 'masters' | 'replicas'> &
   EventEmitter & {
     connect(): Promise<unknown>;
     nodeClient(node: object): Promise<unknown>;
@@ -83,7 +84,7 @@ function createClusterConnector(cluster: ClusterClient): Connector {
       'RedisBackend: a Cluster client of redis before 5.1.1 does not expose its credentials. Update redis to 5.1.1 or later',
     );
   }
-  const duplicate = (signal: AbortSignal): ClusterClient => {
+  const duplicate = (signal: AbortSignal, overrides: object = {}): ClusterClient => {
     // oxlint-disable-next-line no-underscore-dangle -- node-redis defines this name
     const { defaults = {} } = cluster._options;
     const options = {
@@ -92,20 +93,31 @@ function createClusterConnector(cluster: ClusterClient): Connector {
       clientSideCache: undefined,
       defaults: { ...defaults, ...getOptionOverrides(defaults as Options, signal) },
     };
-    return cluster.duplicate(options);
+    return cluster.duplicate({ ...options, ...overrides });
   };
+  const toRootNode = (address: string): object => {
+    // oxlint-disable-next-line no-underscore-dangle -- node-redis defines this name
+    const { nodeAddressMap: map } = cluster._options;
+    return { socket: (typeof map === 'function' ? map(address) : map?.[address]) ?? parseAddress(address) };
+  };
+  const queryNodes = async (seed: string | undefined, signal: AbortSignal): Promise<ClusterNodes> => {
+    // With `useReplicas`, the client lists the replicas. It connects to none of them.
+    const copy = duplicate(signal, { useReplicas: true, ...(seed !== undefined && { rootNodes: [toRootNode(seed)] }) });
+    let lastError: Error | undefined;
+    copy.on('error', (error: Error) => (lastError = error));
+    await copy.connect().catch((error: Error) => {
+      throw lastError ?? error;
+    });
+    return {
+      primaries: copy.masters.map(({ address }) => address),
+      replicas: copy.replicas.map(({ address }) => address),
+    };
+  };
+  const getClientNodes = (): string[] => [...cluster.replicas, ...cluster.masters].map(({ address }) => address);
   return {
     // oxlint-disable-next-line no-underscore-dangle -- node-redis defines this name
     connectTimeoutMs: cluster._options.defaults?.socket?.connectTimeout,
-    findPrimaries: async ({ signal }) => {
-      const copy = duplicate(signal);
-      let lastError: Error | undefined;
-      copy.on('error', (error: Error) => (lastError = error));
-      await copy.connect().catch((error: Error) => {
-        throw lastError ?? error;
-      });
-      return copy.masters.map(({ address }) => address);
-    },
+    findPrimaries: new ClusterDiscovery(queryNodes, getClientNodes).findPrimaries,
     connect: async (address, listeners, { signal }) => {
       const node = { ...parseAddress(address), address, id: address, readonly: false };
       const connecting = duplicate(signal).nodeClient(node);

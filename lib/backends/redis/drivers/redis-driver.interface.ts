@@ -28,8 +28,18 @@ export interface RedisDriver {
 export interface ConnectAttempt {
   /** Closes all sockets that the attempt has opened, at any stage, and rejects the requests in flight. */
   readonly signal: AbortSignal;
-  /** Counts the attempts, so that each can begin with another sentinel. */
+  /** Is 0 unless earlier attempts hang, and then counts them, so that each can begin with another server. */
   readonly index: number;
+}
+
+/**
+ * Lets each attempt begin with another sentinel or node, because an attempt does not get past one that is silent.
+ *
+ * @internal
+ */
+export function rotateSeeds<T>(seeds: readonly T[], { index }: ConnectAttempt): T[] {
+  const start = index % seeds.length;
+  return [...seeds.slice(start), ...seeds.slice(0, start)];
 }
 
 /**
