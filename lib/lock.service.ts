@@ -9,7 +9,7 @@ import { LOCK_SERVICE_METADATA } from './lock.constants.js';
 
 const logger = new Logger('LockService');
 
-setAfterCommitLogger((message, error) => logger.error(message, error instanceof Error ? error.stack : undefined));
+setAfterCommitLogger(logger);
 
 /**
  * Acquires, inspects and releases locks. LockModule provides it:

@@ -516,7 +516,8 @@ export class LockManager {
         isOpeningTransaction = false;
         return body(lock);
       };
-      work = () => transactions.run(lock, startBody, transaction === true ? {} : transaction);
+      work = () =>
+        transactions.run(lock, startBody, transaction === true ? {} : transaction, request.reentrant === true);
     }
     const context = new LockContext(backend, lock, lockContextStorage.getStore());
     let result: T;

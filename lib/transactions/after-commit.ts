@@ -14,9 +14,12 @@ import { LockConfigError } from '../errors/lock-config.error.js';
  * one. A rollback drops them, and so does the rollback of the inner transaction that has registered them. The error of
  * a callback is logged, and does not fail the call. Outside a transaction, the callback starts at once.
  *
+ * Work that a rolled-back call has left running never gets its callbacks run. The first such callback logs a warning.
+ *
  * A callback is not stored anywhere, so it does not run if the process ends right after the commit.
  *
  * @throws LockConfigError if `callback` is no function, or if the open transaction is not one of `transaction: true`.
+ * @experimental A minor version may change this API.
  */
 export function afterCommit(callback: () => unknown): void {
   if (typeof callback !== 'function') throw new LockConfigError('afterCommit(callback): callback must be a function');

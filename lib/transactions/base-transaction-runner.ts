@@ -1,7 +1,7 @@
 import { INTERNALS } from '../core/api/internals.js';
 import type { TransactionOptions, TransactionRunner } from '../core/api/lock-options.interface.js';
 import type { Lock } from '../core/api/lock.interface.js';
-import { runCommittedTasks, runOutsideTransactions } from '../core/handles/transaction-context.js';
+import { getLiveContexts, runCommittedTasks, runOutsideTransactions } from '../core/handles/transaction-context.js';
 import { LockConfigError } from '../errors/lock-config.error.js';
 import { quote } from '../errors/messages.js';
 import { COUNT_RULE, type OptionRules } from '../utils/validate-options.js';
@@ -66,6 +66,8 @@ export interface TransactionClient<Handle> {
   readonly supportedOptions: readonly (keyof TransactionOptions)[];
   /** Whether the queries of the client reach the router. Otherwise, a rollback must wait for the method. */
   readonly isHooked: boolean;
+  /** Returns the size of the pool, if it is known. It is missing if a transaction holds no connection of a pool. */
+  readonly getPoolSize?: (() => number | undefined) | undefined;
 }
 
 /**
@@ -104,6 +106,7 @@ export abstract class BaseTransactionRunner<Handle> implements TransactionRunner
 
   assertNotInTransaction(key: string): void {
     const { insideTransaction } = this;
+    this.client.router.dependOn(key);
     if (insideTransaction === 'allow' || this.hasWarned || !this.isActive()) return;
     const message = describeLockInsideTransaction(key, this.client.router.scope?.settings.key);
     if (insideTransaction === 'error') throw new LockConfigError(message, key);
@@ -111,7 +114,7 @@ export abstract class BaseTransactionRunner<Handle> implements TransactionRunner
     process.emitWarning(message, 'LockTransactionWarning');
   }
 
-  async run<T>(lock: Lock, body: () => Promise<T>, options: TransactionOptions = {}): Promise<T> {
+  async run<T>(lock: Lock, body: () => Promise<T>, options: TransactionOptions = {}, isReentrant = false): Promise<T> {
     const { router } = this.client;
     this.assertSupported(lock, options);
     const join = (scope: TransactionScope<Handle>): Promise<T> => {
@@ -127,9 +130,12 @@ export abstract class BaseTransactionRunner<Handle> implements TransactionRunner
       return this.runUntilLost({ lock, body, options });
     };
     // Work that an ended transaction has left running is still in the contexts of that transaction.
-    return router.route({}, join, () =>
-      runOutsideTransactions(begin, ({ client, kind }) => client === router && kind === 'member'),
-    );
+    const beginOutside = (): Promise<T> =>
+      runOutsideTransactions(begin, ({ client, kind }) => client === router && kind === 'member');
+    // A poller or a retry goes on after a rollback. A reentrant call is meant as a part of its caller, and does not.
+    const { scope } = router;
+    if (scope?.isLeftOver && !isReentrant) return scope.waitForEnd().then(beginOutside);
+    return router.route({}, join, beginOutside);
   }
 
   /** Runs the body in a fenced transaction, with `runInTransaction`. */
@@ -137,9 +143,21 @@ export abstract class BaseTransactionRunner<Handle> implements TransactionRunner
 
   /** Opens one transaction, runs the fence and the body in it, and commits it if the lock is still held. */
   protected async runInTransaction<T>({ lock, body, options }: LockedCall<T>, fence: FenceSteps<Handle>): Promise<T> {
-    const { router, transactionManager, dialect, isHooked } = this.client;
+    const { router, transactionManager, dialect, isHooked, getPoolSize } = this.client;
     const leave = await transactionManager.prepareLeave?.();
-    const settings = { client: router, key: lock.key, fencingTokens: lock.fencingTokens, dialect, leave };
+    const outerContexts = getLiveContexts();
+    // A reentrant call has not passed `assertNotInTransaction`.
+    for (const key of lock.keys) router.dependOn(key);
+    const slot = getPoolSize && (await router.connections.acquire(lock, getPoolSize));
+    const settings = {
+      client: router,
+      key: lock.key,
+      fencingTokens: lock.fencingTokens,
+      dialect,
+      leave,
+      isHooked,
+      slot,
+    };
     const steps: FenceSteps<Handle> = {
       enter: async (scope) => {
         await fence.enter(scope);
@@ -174,10 +192,15 @@ export abstract class BaseTransactionRunner<Handle> implements TransactionRunner
         throw this.createNotJoinedError('asked for a transaction, but its client is not in one');
       return (work = body());
     };
-    await router.intercept(start, async () => transactionManager.run(runBody));
+    try {
+      await router.intercept(start, async () => transactionManager.run(runBody));
+    } finally {
+      // The scope has released it, unless the ORM has failed before it began.
+      slot?.release();
+    }
     if (committed === undefined || work === undefined)
       throw this.createNotJoinedError('did not see the commit of its transaction');
-    await runCommittedTasks(lock, committed.takeAfterCommitTasks());
+    await runCommittedTasks(lock, committed.takeAfterCommitTasks(), outerContexts);
     return work;
   }
 

@@ -4,6 +4,8 @@ import { LockConfigError } from '../errors/lock-config.error.js';
 /**
  * The type through which a client is used in a transaction: the `EntityManager` of a TypeORM `DataSource`, the session
  * of a Mongoose connection, and otherwise the type of the client itself.
+ *
+ * @experimental A minor version may change this API.
  */
 export type TransactionOf<Client> = Client extends { manager: infer Manager; createQueryRunner: unknown }
   ? Manager
@@ -39,6 +41,7 @@ export function setTransactionSource(client: object, getTransaction: (client: ob
  *
  * @param client The object that was passed to the adapter, such as `fromPrisma(client)`.
  * @throws LockConfigError if no adapter was created for the client, or if the calling code is outside a transaction.
+ * @experimental A minor version may change this API.
  */
 export function currentTransaction<Client extends object>(client: Client): TransactionOf<Client>;
 export function currentTransaction(client: object): unknown {

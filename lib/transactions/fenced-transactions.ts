@@ -73,6 +73,7 @@ export class FencedTransactions implements TransactionRunner {
         query: (sql, values) => query(sql, values),
         supportedOptions: [],
         isHooked: false,
+        getPoolSize: () => options.poolSize,
       },
       options,
     );
@@ -82,7 +83,7 @@ export class FencedTransactions implements TransactionRunner {
     this.runner.assertNotInTransaction(key);
   }
 
-  run<T>(lock: Lock, body: () => Promise<T>, options?: TransactionOptions): Promise<T> {
-    return this.runner.run(lock, body, options);
+  run<T>(lock: Lock, body: () => Promise<T>, options?: TransactionOptions, isReentrant?: boolean): Promise<T> {
+    return this.runner.run(lock, body, options, isReentrant);
   }
 }

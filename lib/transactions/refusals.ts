@@ -14,8 +14,13 @@ const USE_LOCK_ALONE =
  */
 export const REFUSALS = {
   rolledBack:
-    'was rolled back, so it refuses the queries of work that its method has left running, for up to 30 seconds ' +
-    'after the call. Await such work, or start it in afterCommit().',
+    'was rolled back, so it refuses the queries of all work that its method has started. Await work that belongs to ' +
+    'the call. Start a timer or a poller in withoutTransaction(), or give it a lock with transaction: true and ' +
+    'without reentrant: true. If this is another request, a shared socket or queue, such as a ClientProxy, was opened ' +
+    'in that method: open it at startup or in withoutTransaction().',
+  lateAfterCommit:
+    'was rolled back, so a later callback of afterCommit() is dropped. If that code does not belong to the call, ' +
+    'start it in withoutTransaction().',
   ended:
     'has ended, but the code still uses its transaction object. Await all work of the method, or use afterCommit().',
   endedByCode:
@@ -31,6 +36,12 @@ export const REFUSALS = {
   suspendedTimeout:
     'was rolled back, because a query in withoutTransaction() has waited too long, probably for a connection or a ' +
     'row that such a transaction holds. Run that query before or after the locked call.',
+  poolExhausted:
+    'has no connection for a query in withoutTransaction(), because locked transactions have taken the whole pool. ' +
+    'Repeat the call, enlarge the pool, or run that query before or after the locked call.',
+  unknownPoolSize:
+    'cannot run a query in withoutTransaction(), because the size of the connection pool is unknown. Set the option ' +
+    'poolSize of the adapter to that size, or run that query before or after the locked call.',
   cannotUndo:
     'was rolled back, because a write of several statements, an inner transaction or a reentrant call failed, and ' +
     'its writes could not be undone separately. Let that error pass.',

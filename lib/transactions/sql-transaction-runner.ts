@@ -2,7 +2,7 @@ import { MemoryBackend } from '../backends/memory/index.js';
 import type { Lock } from '../core/api/lock.interface.js';
 import { LockManager } from '../core/lock-manager.js';
 import { LockNotAcquiredError } from '../errors/lock-not-acquired.error.js';
-import { BOOLEAN_RULE, type OptionRules } from '../utils/validate-options.js';
+import { BOOLEAN_RULE, isIntegerInRange, type OptionRules } from '../utils/validate-options.js';
 import {
   BaseTransactionRunner,
   type LockedCall,
@@ -24,6 +24,12 @@ export interface SqlTransactionOptions extends FenceOptions, TransactionRunnerOp
    * privilege to create tables. Default: false.
    */
   readonly createTable?: boolean | undefined;
+  /**
+   * How many connections the pool of the client has at most. It does not configure the pool: `withoutTransaction` needs
+   * it to keep a connection free. Default: read from the client, which is not possible with Kysely, with Prisma unless
+   * it uses `PrismaPg`, and with `FencedTransactions`.
+   */
+  readonly poolSize?: number | undefined;
 }
 
 /** @internal */
@@ -31,6 +37,7 @@ export const SQL_OPTION_RULES: OptionRules<SqlTransactionOptions> = {
   ...FENCE_OPTION_RULES,
   ...RUNNER_OPTION_RULES,
   createTable: BOOLEAN_RULE,
+  poolSize: ['a whole number from 1', (value) => isIntegerInRange(value, 1)],
 };
 
 /** @internal */

@@ -2,6 +2,7 @@ import type { TransactionOptions } from '../core/api/lock-options.interface.js';
 import { getTransactionContexts, runInTransactionContext } from '../core/handles/transaction-context.js';
 import { ProviderMap } from '../utils/provider-map.js';
 import { hasMethod } from '../utils/validate-options.js';
+import { ConnectionBudget } from './connection-budget.js';
 import { REFUSALS } from './refusals.js';
 import type { Begin, Requirements, TransactionScope } from './transaction-scope.js';
 
@@ -56,6 +57,7 @@ type Context<Handle> = { readonly client: object } & (
  * @internal
  */
 export class TransactionRouter<Handle> {
+  readonly connections = new ConnectionBudget();
   private readonly hooked = new ProviderMap<true>();
   /** How many queries of `withoutTransaction` are still waiting although their time limit has passed. */
   private overdueQueries = 0;
@@ -93,6 +95,13 @@ export class TransactionRouter<Handle> {
     const context = this.getContext();
     if (context?.kind === 'application') return context.getHandle();
     return [this.scope, this.scope?.root].find((scope) => scope?.isOpen)?.handle;
+  }
+
+  /** Records that the calling code needs the lock of a key, if an open transaction may be waiting for that code. */
+  dependOn(key: string): void {
+    const context = this.getContext();
+    if (context?.kind !== 'member' && context?.kind !== 'suspended') return;
+    if (context.transaction.root.isOpen) context.transaction.settings.slot?.dependOn(key);
   }
 
   /** Returns true the first time that it is called with an object, so that the object is hooked once. */
@@ -160,8 +169,9 @@ export class TransactionRouter<Handle> {
     const scope = bound === undefined || own?.isWithin(bound) ? own : bound;
     if (scope === undefined) {
       if (context?.kind === 'listener') return context.transaction.waitForEnd().then(fallback);
-      const result = fallback();
-      if (context?.kind === 'suspended') void this.limitWait(context.transaction, result);
+      if (context?.kind !== 'suspended') return fallback();
+      const result = context.transaction.borrowConnection(fallback, (error) => Promise.reject(error));
+      void this.limitWait(context.transaction, result);
       return result;
     }
     const joinIfAllowed = (target: TransactionScope<Handle>): unknown => {
@@ -203,8 +213,9 @@ export class TransactionRouter<Handle> {
   }
 
   /**
-   * Limits the wait for a query of `withoutTransaction`. If the transaction stays idle, it probably waits for the
-   * query, and holds the connection or the row that the query needs. It is then rolled back.
+   * Limits the wait for a query of `withoutTransaction`, for what `ConnectionBudget` cannot see. If the transaction
+   * stays idle, it probably waits for the query. It may hold a row that the query needs, or for which other code waits
+   * with the last connections. It is then rolled back.
    */
   private async limitWait(scope: TransactionScope<Handle>, query: unknown): Promise<void> {
     const settled = Promise.allSettled([query]);

@@ -2,12 +2,14 @@ import {
   type AfterCommitTask,
   type LockedTransaction,
   runInTransactionContext,
+  warnOfDroppedTask,
 } from '../core/handles/transaction-context.js';
 import { LockConfigError } from '../errors/lock-config.error.js';
 import { isLockError } from '../errors/lock.error.js';
 import { quote } from '../errors/messages.js';
 import { systemClock } from '../utils/clock.js';
 import { waitWithTimeout } from '../utils/wait-with-timeout.js';
+import type { ConnectionSlot } from './connection-budget.js';
 import { isDatabaseError } from './database-errors.js';
 import { Deferred } from './deferred.js';
 import type { SqlDialect } from './fence.sql.js';
@@ -15,12 +17,6 @@ import { checkIsolationLevel, checkStatement, REFUSALS } from './refusals.js';
 
 /** How long a transaction may send no statement while a query waits for it. It probably waits for that query then. */
 const MAX_IDLE_MS = 20_000;
-
-/**
- * How long the queries of a rolled-back transaction are refused after its call. The refusal must end, because a socket
- * that the method has opened keeps its async context, and runs the callbacks of later requests in it.
- */
-const REFUSAL_PERIOD_MS = 30_000;
 
 const EMPTY_QUEUE: Promise<void> = Promise.resolve();
 
@@ -54,6 +50,10 @@ export interface TransactionSettings {
   /** The isolation level in the spelling of the ORM, or undefined if it is the default of the database. */
   readonly isolationLevel: unknown;
   readonly leave: Leave | undefined;
+  /** Whether the queries of the client reach the router. */
+  readonly isHooked: boolean;
+  /** Is undefined unless the transaction holds a connection of a pool. */
+  readonly slot: ConnectionSlot | undefined;
 }
 
 /**
@@ -102,7 +102,7 @@ export interface FenceSteps<Handle> {
  * | `closing`     | the body has returned; statements are in flight   | waits for the outcome                   |
  * | `committing`  | the fence has been checked, and nothing can abort | waits for the outcome                   |
  * | `committed`   |                                                   | goes to the parent, or to the pool      |
- * | `rolled-back` | it is rolled back, or about to be                 | is refused until 30 s after the call    |
+ * | `rolled-back` | it is rolled back, or about to be                 | is refused, however late it is          |
  *
  * Statements are sent one at a time. So none is on its way when the database has ended the transaction after a
  * deadlock, and a rollback waits for one statement at most. A savepoint takes one turn in the queue of its parent, so
@@ -126,8 +126,9 @@ export class TransactionScope<Handle> implements LockedTransaction {
   private readonly ended = new Deferred();
   /** Whether a statement other than SELECT has succeeded, and has not been undone. */
   private hasWritten = false;
-  /** When `run` ended. */
-  private endedAt = Infinity;
+  private hasBodyEnded = false;
+  private hasRunEnded = false;
+  private hasWarned = false;
   /** When the last statement ended, or Infinity while one is in flight. Only the root has this value. */
   private idleSince = systemClock.now();
   private sentStatements = 0;
@@ -144,6 +145,15 @@ export class TransactionScope<Handle> implements LockedTransaction {
 
   get isOpen(): boolean {
     return this.state === 'open';
+  }
+
+  get isRolledBack(): boolean {
+    return this.state === 'rolled-back' || this.parent?.isRolledBack === true;
+  }
+
+  /** Whether the code of this transaction is work that its method has left running. */
+  get isLeftOver(): boolean {
+    return !this.isOpen && this.root.hasBodyEnded;
   }
 
   /** The ORM's object for this transaction. */
@@ -180,7 +190,7 @@ export class TransactionScope<Handle> implements LockedTransaction {
       throw this.failure;
     } finally {
       this.failure = undefined;
-      this.endedAt = systemClock.now();
+      this.hasRunEnded = true;
     }
   }
 
@@ -307,13 +317,39 @@ export class TransactionScope<Handle> implements LockedTransaction {
     return leave === undefined ? callback() : leave(callback, this.root.state === 'committed');
   }
 
-  assertCanSuspend(): void {
+  suspend<T>(callback: () => T): T {
     if (this.root.canAbort && this.settings.dialect === 'sqlite') throw this.createError(REFUSALS.noConnection);
+    // If the router sees no queries, the whole callback counts as one.
+    return this.settings.isHooked
+      ? callback()
+      : this.borrowConnection(callback, (error) => {
+          throw error;
+        });
+  }
+
+  /** Runs a query of `withoutTransaction`, or returns the result of `onRefused` if the pool has no room for it. */
+  borrowConnection<T>(query: () => T, onRefused: (error: LockConfigError) => T): T {
+    const { slot } = this.settings;
+    if (slot === undefined || !this.root.canAbort) return query();
+    const refusal = slot.borrow();
+    if (refusal !== undefined) return onRefused(this.createError(refusal));
+    let result: T | undefined;
+    try {
+      return (result = query());
+    } finally {
+      void Promise.allSettled([result]).then(slot.giveBack);
+    }
   }
 
   deferUntilCommit(task: AfterCommitTask): boolean {
+    const { root } = this;
     if (this.isUndecided) this.tasks.push(task);
-    return this.isUndecided || this.isRefusing || this.parent?.deferUntilCommit(task) === true;
+    else if (!this.isRefusing) return this.parent?.deferUntilCommit(task) === true;
+    else if (root.hasBodyEnded && !root.hasWarned) {
+      root.hasWarned = true;
+      warnOfDroppedTask(this.createError(REFUSALS.lateAfterCommit).message);
+    }
+    return true;
   }
 
   private get canAbort(): boolean {
@@ -326,8 +362,7 @@ export class TransactionScope<Handle> implements LockedTransaction {
 
   private get isRefusing(): boolean {
     // Nothing was undone for a failed operation, so its parent decides about the work that it has left running.
-    if (this.kind === 'operation' && this.endedAt !== Infinity) return false;
-    return this.state === 'rolled-back' && systemClock.now() < this.root.endedAt + REFUSAL_PERIOD_MS;
+    return this.state === 'rolled-back' && !(this.kind === 'operation' && this.hasRunEnded);
   }
 
   private get hasInnerCallback(): boolean {
@@ -359,7 +394,8 @@ export class TransactionScope<Handle> implements LockedTransaction {
     }
     this.openHandle = undefined;
     this.queue = EMPTY_QUEUE;
-    parent?.children.delete(this);
+    if (parent === undefined) this.settings.slot?.release();
+    else parent.children.delete(this);
     this.ended.resolve();
   }
 
@@ -393,7 +429,10 @@ export class TransactionScope<Handle> implements LockedTransaction {
   private waitUnlessAborted(startBody: () => Promise<unknown>): Promise<unknown> {
     return new Promise((resolve, reject) => {
       this.stopWaitingForBody = () => resolve(undefined);
-      startBody().then(resolve, reject);
+      const markEnded = (): void => void (this.hasBodyEnded = true);
+      const work = startBody();
+      work.then(markEnded, markEnded);
+      work.then(resolve, reject);
     }).finally(() => (this.stopWaitingForBody = undefined));
   }
 
@@ -409,7 +448,7 @@ export class TransactionScope<Handle> implements LockedTransaction {
   private async runFenceStep(step: (scope: TransactionScope<Handle>) => Promise<void>): Promise<void> {
     const { handle } = this;
     this.idleSince = Infinity;
-    await new TransactionScope<Handle>(this.settings).run((callback) => callback(handle), step);
+    await new TransactionScope<Handle>({ ...this.settings, slot: undefined }).run((callback) => callback(handle), step);
     this.idleSince = systemClock.now();
   }
 

@@ -15,7 +15,12 @@ import { LockConfigError } from '../errors/lock-config.error.js';
  * `afterCommit` where it fits. The callback also leaves the contexts of `typeorm-transactional` and
  * `@nestjs-cls/transactional`.
  *
+ * From the first such query on, new locked transactions wait until they leave a connection free. A query rejects with a
+ * LockConfigError if all connections would wait for such queries, or if the adapter needs the option `poolSize`.
+ *
  * @throws LockConfigError if `callback` is no function, or on SQLite, where the transaction has the only connection.
+ * With `FencedTransactions`, which sees no queries, this function itself throws in place of a query.
+ * @experimental A minor version may change this API.
  */
 export function withoutTransaction<T>(callback: () => PromiseLike<T>): Promise<T>;
 export function withoutTransaction<T>(callback: () => T): T;

@@ -320,7 +320,7 @@ describeOptions(
 
 const FENCE = { dialect: 'mariadb', table: SECRET_URL };
 const RUNNER = { retries: '1', insideTransaction: 'false' };
-const SQL_RUNNER = { ...FENCE, ...RUNNER, createTable: 'false' };
+const SQL_RUNNER = { ...FENCE, ...RUNNER, createTable: 'false', poolSize: '10' };
 const query = async (): Promise<unknown> => [];
 
 describeOptions(

@@ -104,10 +104,11 @@ export interface TransactionRunner {
    * Runs `body` in a transaction. The transaction is committed before the returned promise resolves, and is rolled back
    * if the promise rejects. If the caller already holds the lock, `body` joins the transaction of that lock.
    *
+   * @param isReentrant Whether the call has `reentrant: true`. It is then refused in the work of a rolled-back call.
    * @throws LockConfigError if it is called inside a transaction that was not opened for this lock, or if it cannot
    * follow an option.
    */
-  run<T>(lock: Lock, body: () => Promise<T>, options?: TransactionOptions): Promise<T>;
+  run<T>(lock: Lock, body: () => Promise<T>, options?: TransactionOptions, isReentrant?: boolean): Promise<T>;
 }
 
 /** Options of a LockManager. All durations are in milliseconds. */

@@ -9,10 +9,15 @@ export type AfterCommitTask = () => unknown;
 
 /** The transaction of a call with `transaction: true`, as code sees it that does not know the ORM. */
 export interface LockedTransaction {
+  readonly isRolledBack: boolean;
   /** Runs `callback` outside the async contexts in which other packages keep this transaction. */
   leave<T>(callback: () => T): T;
-  /** @throws LockConfigError if the transaction is open, and no query could run outside of it. */
-  assertCanSuspend(): void;
+  /**
+   * Runs the callback of `withoutTransaction`.
+   *
+   * @throws LockConfigError if the transaction is open, and no query could run outside of it.
+   */
+  suspend<T>(callback: () => T): T;
   /** Keeps the task until the commit, or drops it after a rollback. Returns false if the task need not wait. */
   deferUntilCommit(task: AfterCommitTask): boolean;
 }
@@ -37,9 +42,13 @@ export type TransactionContext = { readonly client: object } & (
 const NO_CONTEXTS: readonly TransactionContext[] = [];
 const storage = new AsyncLocalStorage<readonly TransactionContext[]>();
 
-const afterCommitLogger = {
-  log: (message: string, _error: unknown): void => process.emitWarning(message, 'AfterCommitWarning'),
-};
+interface AfterCommitLogger {
+  warn(message: string): void;
+  error(message: string, stack?: string): void;
+}
+
+const emitWarning = (message: string): void => process.emitWarning(message, 'AfterCommitWarning');
+const afterCommitLogger: { current: AfterCommitLogger } = { current: { warn: emitWarning, error: emitWarning } };
 
 /** Returns the contexts of the running code, from the outermost to the innermost. Each client has at most one. */
 export function getTransactionContexts(): readonly TransactionContext[] {
@@ -69,17 +78,19 @@ export function runSuspended(
   callback: () => unknown,
   isLeft: (context: TransactionContext) => boolean = () => true,
 ): unknown {
-  const suspend = (context: TransactionContext): TransactionContext | undefined => {
-    if (!isLeft(context) || context.kind === 'suspended') return context;
-    if (context.kind !== 'member') return undefined;
-    context.transaction.assertCanSuspend();
-    return { ...context, kind: 'suspended' };
-  };
-  return replaceContexts(suspend, () => {
+  let run = (): unknown => {
     const result = callback();
     // This starts a lazy query, which would otherwise start where it is awaited: inside the transaction.
     return hasMethod(result, 'then') ? Promise.resolve(result) : result;
-  });
+  };
+  const suspend = (context: TransactionContext): TransactionContext | undefined => {
+    if (!isLeft(context) || context.kind === 'suspended') return context;
+    if (context.kind !== 'member') return undefined;
+    const inner = run;
+    run = () => context.transaction.suspend(inner);
+    return { ...context, kind: 'suspended' };
+  };
+  return replaceContexts(suspend, () => run());
 }
 
 /** Runs `callback` as a listener of the transactions that the calling code is a member of. */
@@ -112,8 +123,8 @@ function replaceContexts<T>(
 }
 
 /** Runs the task after the commit of the calling code's transaction, or now if it has none. It never rejects. */
-export async function runAfterCommit(task: AfterCommitTask): Promise<void> {
-  for (const context of getTransactionContexts().toReversed()) {
+export async function runAfterCommit(task: AfterCommitTask, contexts = getTransactionContexts()): Promise<void> {
+  for (const context of contexts.toReversed()) {
     const canDefer = context.kind === 'member' || context.kind === 'listener';
     if (canDefer && context.transaction.deferUntilCommit(task)) return;
   }
@@ -121,25 +132,42 @@ export async function runAfterCommit(task: AfterCommitTask): Promise<void> {
     await task();
   } catch (error) {
     const description = error instanceof Error ? error.message : typeof error;
-    afterCommitLogger.log(
+    afterCommitLogger.current.error(
       `A callback of afterCommit() failed, and the transaction stays committed: ${description}`,
-      error,
+      error instanceof Error ? error.stack : undefined,
     );
   }
 }
 
-/** Runs the tasks of a committed transaction one after another, when its lock has been released. */
-export async function runCommittedTasks(lock: Lock, tasks: readonly AfterCommitTask[]): Promise<void> {
+/** Returns the contexts of the running code, except for those of transactions that have been rolled back. */
+export function getLiveContexts(): readonly TransactionContext[] {
+  return getTransactionContexts().filter((context) => !('transaction' in context && context.transaction.isRolledBack));
+}
+
+/**
+ * Runs the tasks of a committed transaction one after another, when its lock has been released.
+ *
+ * @param outerContexts The live contexts in which the transaction began. It may be inside the transaction of another
+ * database, which then takes the tasks over.
+ */
+export async function runCommittedTasks(
+  lock: Lock,
+  tasks: readonly AfterCommitTask[],
+  outerContexts: readonly TransactionContext[],
+): Promise<void> {
   if (tasks.length === 0) return;
   await runAfterRelease(lock, async () => {
-    // The call may itself be inside the transaction of another database, which then takes the tasks over.
-    for (const task of tasks) await runAfterCommit(task);
+    for (const task of tasks) await runAfterCommit(task, outerContexts);
   });
 }
 
-/** Replaces the process warning for a failed callback of `afterCommit`. */
-export function setAfterCommitLogger(log: typeof afterCommitLogger.log): void {
-  afterCommitLogger.log = log;
+export function warnOfDroppedTask(message: string): void {
+  afterCommitLogger.current.warn(message);
+}
+
+/** Replaces the process warnings for failed and dropped callbacks of `afterCommit`. */
+export function setAfterCommitLogger(logger: AfterCommitLogger): void {
+  afterCommitLogger.current = logger;
 }
 
 /** Runs methods with `transaction: true` in tests without a database. It is also the client of its contexts. */
@@ -147,18 +175,26 @@ export const noopTransactions: TransactionRunner = {
   assertNotInTransaction: () => undefined,
   async run(lock, body) {
     const tasks: AfterCommitTask[] = [];
-    let isCommitted = false;
+    const outerContexts = getLiveContexts();
+    let state: 'open' | 'committed' | 'rolled-back' = 'open';
     const transaction: LockedTransaction = {
+      get isRolledBack() {
+        return state === 'rolled-back';
+      },
       leave: (callback) => callback(),
-      assertCanSuspend: () => undefined,
+      suspend: (callback) => callback(),
       deferUntilCommit(task) {
-        if (!isCommitted) tasks.push(task);
-        return !isCommitted;
+        if (state === 'open') tasks.push(task);
+        return state !== 'committed';
       },
     };
-    const result = await runInTransactionContext({ client: noopTransactions, kind: 'member', transaction }, body);
-    isCommitted = true;
-    await runCommittedTasks(lock, tasks.splice(0));
+    const context = { client: noopTransactions, kind: 'member', transaction } as const;
+    const result = await runInTransactionContext(context, body).catch((error: unknown) => {
+      state = 'rolled-back';
+      throw error;
+    });
+    state = 'committed';
+    await runCommittedTasks(lock, tasks.splice(0), outerContexts);
     return result;
   },
 };

@@ -24,6 +24,8 @@ export interface Orm<Handle> {
   readonly getDatabaseType: () => unknown;
   /** The schema that the ORM is configured for, if it is a string. */
   readonly schema?: unknown;
+  /** Returns the size of the client's pool, 0 if it has no limit, or undefined if it cannot be read. */
+  readonly readPoolSize?: () => unknown;
   /** Default: only `isolationLevel`. */
   readonly supportedOptions?: readonly (keyof TransactionOptions)[];
   /** Installs the hooks on the client unless it has them, and returns their router. */
@@ -41,6 +43,13 @@ export const ADAPTER_OPTION_RULES: OptionRules<OrmAdapterOptions> = {
   ],
   ...SQL_OPTION_RULES,
 };
+
+/**
+ * The size of a pool of `pg` or `mysql2` that has no such option.
+ *
+ * @internal
+ */
+export const DEFAULT_POOL_SIZE = 10;
 
 /** The names that the ORMs have for the supported databases. */
 const DIALECTS = new Map<unknown, SqlDialect>([
@@ -65,8 +74,22 @@ export function createAdapter<Handle>(orm: Orm<Handle>, options: OrmAdapterOptio
   const router = orm.hook();
   const transactionManager = host === undefined ? orm.transactionManager : createHostTransactionManager(host, router);
   const needsSchema = dialect === 'postgres' && typeof schema === 'string' && schema !== '' && !table.includes('.');
+  const getPoolSize = (): number | undefined => {
+    // A size from the environment may be a string.
+    const size = Number(options.poolSize ?? orm.readPoolSize?.() ?? NaN);
+    return size >= 0 ? size || Infinity : undefined;
+  };
   return new SqlTransactionRunner(
-    { adapter: `${adapter}()`, router, transactionManager, dialect, query, supportedOptions, isHooked: true },
+    {
+      adapter: `${adapter}()`,
+      router,
+      transactionManager,
+      dialect,
+      query,
+      supportedOptions,
+      isHooked: true,
+      getPoolSize,
+    },
     { ...otherOptions, table: needsSchema ? `"${schema.replaceAll('"', '""')}".${table}` : table },
   );
 }

@@ -3,6 +3,7 @@ import type { SqlDialect } from '../fence.sql.js';
 import { assertClient, createAdapter, type OrmMethod } from './create-adapter.js';
 import { type DrizzleDatabase, hookDrizzle } from './drizzle.hooks.js';
 import type { OrmAdapterOptions } from './orm-adapter-options.interface.js';
+import { readProperty } from './wrap-own-method.js';
 
 /** The members by which a database of Drizzle is recognized. */
 export interface DrizzleDatabaseLike {
@@ -33,6 +34,9 @@ export function fromDrizzle(db: DrizzleDatabaseLike, options: OrmAdapterOptions 
     {
       adapter: 'fromDrizzle',
       getDatabaseType: () => detectDialect(db),
+      readPoolSize: () =>
+        readProperty(db.session.client, 'options', 'max') ??
+        readProperty(db.session.client, 'pool', 'config', 'connectionLimit'),
       hook: () => hookDrizzle(db),
       transactionManager: { run: (body) => db.transaction(body) },
       // The object has what Drizzle uses of an `sql` template, which cannot be created without importing Drizzle.

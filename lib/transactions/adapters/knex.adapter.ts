@@ -4,6 +4,7 @@ import { TransactionRouter } from '../transaction-router.js';
 import { assertClient, createAdapter, type OrmMethod, replaceNumberedParameters } from './create-adapter.js';
 import { findKnexRouter, hookKnex, type Knex } from './knex.hooks.js';
 import type { OrmAdapterOptions } from './orm-adapter-options.interface.js';
+import { readProperty } from './wrap-own-method.js';
 
 /** The members by which an instance of Knex is recognized. */
 export interface KnexLike {
@@ -35,6 +36,7 @@ export function fromKnex(knex: KnexLike, options: OrmAdapterOptions = {}): Trans
     {
       adapter: 'fromKnex',
       getDatabaseType: () => knex.client.dialect,
+      readPoolSize: () => readProperty(knex.client, 'pool', 'max'),
       hook,
       transactionManager: { run: (body) => knex.transaction(body) },
       query: (sql, values, transaction) => (transaction ?? knex).raw(replaceNumberedParameters(sql), values),

@@ -1,14 +1,16 @@
 import type { TransactionRunner } from '../../core/api/lock-options.interface.js';
-import { type OptionRules, validateOptions } from '../../utils/validate-options.js';
+import { hasMethod, type OptionRules, validateOptions } from '../../utils/validate-options.js';
 import {
   ADAPTER_OPTION_RULES,
   assertClient,
   createAdapter,
+  DEFAULT_POOL_SIZE,
   type OrmMethod,
   replaceNumberedParameters,
 } from './create-adapter.js';
 import { type EntityManager, MikroOrmHooks, type Transaction } from './mikro-orm.hooks.js';
 import type { OrmAdapterOptions } from './orm-adapter-options.interface.js';
+import { readProperty } from './wrap-own-method.js';
 
 const OPTION_RULES: OptionRules<OrmAdapterOptions> = {
   ...ADAPTER_OPTION_RULES,
@@ -46,6 +48,7 @@ export function fromMikroOrm(
       adapter: 'fromMikroOrm',
       getDatabaseType: () => getDatabaseType(em),
       schema: em.config.get('schema'),
+      readPoolSize: () => readPoolSize(em),
       hook: () => MikroOrmHooks.of(em).router,
       transactionManager: {
         run: (body) => MikroOrmHooks.of(em).transactional(body),
@@ -63,6 +66,21 @@ export function fromMikroOrm(
 function isOpen(transaction: Transaction | undefined): boolean {
   return (
     transaction !== undefined && !(transaction.isCompleted?.() || transaction.isCommitted || transaction.isRolledBack)
+  );
+}
+
+function readPoolSize(em: EntityManager): unknown {
+  const connection = em.getConnection('write');
+  // MikroORM 6 has the pool of Knex. Version 7 creates one of the driver, unless the application passes its own client.
+  if (connection.getKnex !== undefined) return readProperty(connection.getKnex(), 'client', 'pool', 'max');
+  const options = em.config.get('driverOptions');
+  if (typeof options === 'function' || hasMethod(options, 'createDriver') || hasMethod(options, 'getExecutor'))
+    return undefined;
+  return (
+    readProperty(options, 'max') ||
+    readProperty(options, 'connectionLimit') ||
+    readProperty(em.config.get('pool'), 'max') ||
+    DEFAULT_POOL_SIZE
   );
 }
 

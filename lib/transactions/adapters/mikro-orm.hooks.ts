@@ -36,6 +36,7 @@ export interface Transaction {
 }
 
 interface Connection {
+  getKnex?(): Knex;
   execute(...args: readonly unknown[]): Promise<unknown>;
   transactional(body: (transaction: Transaction) => Promise<unknown>, options: object): Promise<unknown>;
 }

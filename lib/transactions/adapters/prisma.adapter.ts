@@ -1,5 +1,5 @@
 import type { TransactionRunner } from '../../core/api/lock-options.interface.js';
-import { assertClient, createAdapter, type OrmMethod } from './create-adapter.js';
+import { assertClient, createAdapter, DEFAULT_POOL_SIZE, type OrmMethod } from './create-adapter.js';
 import type { OrmAdapterOptions } from './orm-adapter-options.interface.js';
 import { hookPrisma, type PrismaClient } from './prisma.hooks.js';
 import { readProperty } from './wrap-own-method.js';
@@ -38,10 +38,18 @@ export function fromPrisma(prisma: PrismaClientLike, options: OrmAdapterOptions 
       // Prisma's own engine follows `?schema=` by itself.
       schema: readProperty(prisma, '_engineConfig', 'adapter', 'options', 'schema'),
       supportedOptions: ['isolationLevel', 'timeoutMs'],
+      readPoolSize: () => readPoolSize(readProperty(prisma, '_engineConfig', 'adapter')),
       hook: () => hookPrisma(prisma),
       transactionManager: { run: (body) => prisma.$transaction(body) },
       query: (sql, values, transaction) => (transaction ?? prisma).$queryRawUnsafe(sql, ...values),
     },
     options,
   );
+}
+
+/** Of Prisma's driver adapters, only the one for `pg` shows the options of its pool. */
+function readPoolSize(adapter: unknown): unknown {
+  if (readProperty(adapter, 'adapterName') !== '@prisma/adapter-pg') return undefined;
+  const config = readProperty(adapter, 'config');
+  return config && (readProperty(config, 'max') || readProperty(config, 'poolSize') || DEFAULT_POOL_SIZE);
 }

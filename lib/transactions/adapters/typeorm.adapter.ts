@@ -59,6 +59,9 @@ export function fromTypeOrm(dataSource: TypeOrmDataSourceLike, options: TypeOrmA
       adapter: 'fromTypeOrm',
       getDatabaseType: () => dataSource.options.type,
       schema: dataSource.options.schema,
+      readPoolSize: () =>
+        readProperty(dataSource, 'driver', 'master', 'options', 'max') ??
+        readProperty(dataSource, 'driver', 'pool', 'config', 'connectionLimit'),
       hook: () => hookTypeOrm(dataSource),
       transactionManager:
         runInTransaction === undefined

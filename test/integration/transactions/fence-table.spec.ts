@@ -2,7 +2,13 @@ import { AsyncLocalStorage } from 'node:async_hooks';
 import { afterEach, beforeEach, expect, it } from '@jest/globals';
 import { type LockBackend } from 'nestjs-locked/backend';
 import { LockConfigError, LockManager, type RunOptions } from 'nestjs-locked';
-import { fence, FencedTransactions, type FencedTransactionsOptions, fenceTableSql } from 'nestjs-locked/transactions';
+import {
+  fence,
+  FencedTransactions,
+  type FencedTransactionsOptions,
+  fenceTableSql,
+  withoutTransaction,
+} from 'nestjs-locked/transactions';
 import { BrokenBackend } from '../../../sample/07-transactions/broken.backend.js';
 import { type Database } from '../../../sample/07-transactions/database.js';
 import { openDatabase } from '../../../sample/07-transactions/open-database.js';
@@ -50,13 +56,6 @@ const ENCODINGS = {
   mysql: ['CHARACTER SET latin1', 'CHARACTER SET utf16'],
   postgres: ["ENCODING 'LATIN1' TEMPLATE template0", "ENCODING 'SQL_ASCII' TEMPLATE template0"],
   sqlite: [],
-} as const;
-
-/** The statements of the documentation that delete old rows. */
-const CLEAN_UPS = {
-  mysql: 'DELETE FROM nestjs_locked_fences WHERE updated_at < now() - INTERVAL 30 DAY',
-  postgres: "DELETE FROM nestjs_locked_fences WHERE updated_at < now() - interval '30 days'",
-  sqlite: '',
 } as const;
 
 describeDatabases('the table of fencing tokens', (current, url) => {
@@ -118,12 +117,22 @@ describeDatabases('the table of fencing tokens', (current, url) => {
     for (const key of ['old', 'used']) await use(key);
     await current().query(`UPDATE ${TABLE} SET updated_at = now() - INTERVAL '31' DAY`);
     for (const key of ['new', 'used']) await use(key);
-    await current().query(CLEAN_UPS[current().dialect]);
+    await current().query(`DELETE FROM ${TABLE} WHERE updated_at < now() - INTERVAL '30' DAY`);
     // A shared lock does not write the exclusive row, so that row can be deleted while the key is in use.
     const used = mode === 'exclusive' ? ['used exclusive', 'used shared'] : ['used shared'];
     expect(await readRows()).toEqual(['new exclusive', 'new shared', ...used]);
     for (const key of ['old', 'used']) expect(await use(key)).toBe('done');
     expect(await readRows()).toHaveLength(6);
+  });
+
+  it('can be read in withoutTransaction only if poolSize leaves a connection for that', async () => {
+    const read = (poolSize?: number): Promise<unknown> =>
+      replica(current(), { poolSize }).run('wallet', { transaction: true }, () =>
+        withoutTransaction(() => current().query(`SELECT * FROM ${TABLE}`)),
+      );
+    await expect(read()).rejects.toThrow('Set the option poolSize');
+    await expect(read(1)).rejects.toThrow('have taken the whole pool');
+    expect(await read(2)).toEqual([]);
   });
 
   it('is created if the client wraps the error of the database, as Sequelize does', async () => {

@@ -2,7 +2,6 @@
 import assert from 'node:assert/strict';
 import { AsyncResource } from 'node:async_hooks';
 import { EventEmitter } from 'node:events';
-import { mock } from 'node:test';
 import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
@@ -29,21 +28,14 @@ function createBarrier(count) {
   return { opened, arrive: () => ((arrived += 1) === count && open(), opened) };
 }
 
-/** Runs `work` with a function that lets time pass for the package's timers of 20 seconds, and for its clocks. */
-async function withVirtualTime(work) {
-  const { setTimeout: startTimer } = globalThis;
-  const timers = [];
-  mock.method(globalThis, 'setTimeout', (callback, delayMs, ...args) => {
-    if (delayMs !== 20_000) return startTimer(callback, delayMs, ...args);
-    timers.push(callback);
-    return startTimer(() => undefined, 0);
-  });
-  const advance = async (elapsedMs) => {
-    const now = performance.now.bind(performance);
-    mock.method(performance, 'now', () => now() + elapsedMs);
-    for (const callback of timers.splice(0)) callback();
-  };
-  return work(advance).finally(() => mock.restoreAll());
+/** Rolls a call back, and returns a function that runs code as the work which its method has left running. */
+async function rollBack(a, key, bind = () => AsyncResource.bind((work) => work())) {
+  let runLate;
+  await assert.rejects(
+    a.run(key, () => ((runLate = bind()), fail())),
+    isFailure,
+  );
+  return runLate;
 }
 
 const QUERIES = {
@@ -266,25 +258,50 @@ const LATE_WORK = {
     assert.equal(await b.readCommitted(id), 0);
   },
 
-  async 'after a rollback, the refusal ends after 30 seconds, except for the transaction object'(context) {
-    const { a, b, key, id } = context;
-    let runLate, tx;
-    const call = a.run(key, () => {
-      [runLate, tx] = [AsyncResource.bind((work) => work()), currentTransaction(a.orm.client)];
-      throw FAILURE;
-    });
-    await assert.rejects(call, isFailure);
-    await withVirtualTime(async (advance) => {
-      await advance(30_000);
-      await assert.rejects(async () => a.orm.add(tx, id, 10));
-      await runLate(() => a.add(id));
-      await new Promise((resolve) => runLate(() => afterCommit(resolve)));
-    });
-    await a.run(key, () => a.add(id));
-    assert.equal(await b.readCommitted(id), 2);
+  async 'late work of a rolled-back call is refused, also under a lock, and its afterCommit warns once'({
+    a,
+    b,
+    key,
+    id,
+  }) {
+    const runLate = await rollBack(a, key);
+    const refusal = { name: 'LockConfigError', message: /was rolled back.*withoutTransaction/ };
+    for (const options of [{ transaction: false }, { reentrant: true }]) {
+      await assert.rejects(
+        runLate(() => a.locks.run(key, { ...IN_TRANSACTION, ...options }, () => a.add(id))),
+        refusal,
+      );
+    }
+    let receipts = 0;
+    a.warnings.length = 0;
+    for (const _ of [1, 2]) runLate(() => afterCommit(() => (receipts += 1)));
+    assert.deepEqual([await b.readCommitted(id), receipts], [0, 0]);
+    assert.equal(a.warnings.filter((warning) => warning.includes('afterCommit()')).length, 1);
   },
 
-  async 'a method that schedules itself keeps nothing of its earlier rounds alive'({ a, key, id }) {
+  async 'late work of a rolled-back call may begin a new locked transaction, or leave the old one'({ a, b, key, id }) {
+    const runLate = await rollBack(a, key);
+    await assert.rejects(
+      runLate(() => a.run(key, () => a.add(id, 10).then(fail))),
+      isFailure,
+    );
+    const pay = () => a.deposit(id).then(() => afterCommit(() => a.add(id)));
+    await runLate(() => a.run(key, pay));
+    await runLate(() => withoutTransaction(() => a.add(id)));
+    await runLate(() => withoutTransaction(() => a.addInTransaction(id, 1)));
+    await assert.rejects(
+      runLate(() => a.add(id, 100)),
+      /was rolled back/,
+    );
+    const { emit, result } = listen(a, 'emit', () => a.run(key, pay));
+    await rollBack(a, key, emit);
+    await result;
+    // The other replica has a client of its own, as a second database has.
+    await runLate(() => b.inRequest(() => b.run(key, () => afterCommit(() => b.add(id)))));
+    assert.equal(await b.readCommitted(id), 7);
+  },
+
+  async 'a method that schedules itself goes on after rollbacks, and keeps no earlier round alive'({ a, key, id }) {
     const references = [];
     const alive = await new Promise((resolve, reject) => {
       const countAlive = async () => {
@@ -299,9 +316,13 @@ const LATE_WORK = {
           const tx = a.orm.linksTransactions ? {} : currentTransaction(a.orm.client);
           references.push(new WeakRef(result), new WeakRef(lock), new WeakRef(tx));
           afterCommit(() => result);
-          void call.then(() => setImmediate(references.length < 120 ? runRound : () => resolve(countAlive())), reject);
+          const scheduleNext = () => setImmediate(references.length < 180 ? runRound : () => resolve(countAlive()));
+          void call.then(scheduleNext, scheduleNext);
+          // Twenty rounds in a row are rolled back.
+          if (references.length > 60 && references.length <= 120) throw Object.assign(new Error(), { result });
           return result;
         });
+        call.catch((error) => error.result ?? reject(error));
       };
       runRound();
     });
@@ -469,24 +490,47 @@ const LISTENERS = {
     assert.equal(await b.readCommitted(id), 2);
   },
 
-  async 'calls that take the whole pool and wait for withoutTransaction fail after 20 seconds'({ a, b, key, id, url }) {
+  async 'a first use of withoutTransaction that finds the pool taken is refused at once'({ start, b, key, id, url }) {
     if (!isPostgres(url) && !isMySql(url)) return;
-    const [allBegun, allWaiting] = [createBarrier(POOL_SIZE), createBarrier(POOL_SIZE)];
-    const work = async () => {
-      await allBegun.arrive();
-      const written = withoutTransaction(() => a.add(id));
-      await nextTurn();
-      void allWaiting.arrive();
-      await written;
-    };
-    const results = await withVirtualTime(async (advance) => {
-      const calls = Promise.allSettled(Array.from({ length: POOL_SIZE }, (_, n) => a.run(`${key}:${n}`, work)));
-      await allWaiting.opened;
-      await advance(20_000);
-      return calls;
-    });
-    for (const { reason } of results) assert.match(reason.message, /withoutTransaction\(\) has waited too long/);
-    assert.equal(await b.readCommitted(id), POOL_SIZE);
+    const a = await start();
+    const allBegun = createBarrier(POOL_SIZE);
+    const work = () => allBegun.arrive().then(() => withoutTransaction(() => a.add(id)));
+    const results = await Promise.allSettled(Array.from({ length: POOL_SIZE }, (_, n) => a.run(`${key}:${n}`, work)));
+    await a.close();
+    assert.match(results.find(({ reason }) => reason).reason.message, /has no connection for a query in withoutT/);
+    assert.equal(await b.readCommitted(id), POOL_SIZE - 1);
+  },
+
+  async 'calls with withoutTransaction succeed after a burst of three times the pool'({ start, b, key, id, url }) {
+    if (!isPostgres(url) && !isMySql(url)) return;
+    const a = await start();
+    let count = 0;
+    let work = () => a.read(OTHER_ID);
+    const order = () => a.run(`${key}:${(count += 1)}`, () => work().then(() => withoutTransaction(() => a.add(id))));
+    const burst = () => Promise.allSettled(Array.from({ length: 3 * POOL_SIZE }, order));
+    const firstBurst = await burst();
+    // From now on, all orders wait for one row, and hold their connections meanwhile.
+    work = () => a.add(OTHER_ID);
+    const later = [];
+    for (let n = 0; n < 20; n += 1) {
+      later.push(n === 5 ? burst() : Promise.allSettled([order()]));
+      await sleep(20);
+    }
+    const getErrors = (results) => results.flatMap(({ reason }) => reason?.message ?? []);
+    const [refusals, laterErrors] = [getErrors(firstBurst), getErrors((await Promise.all(later)).flat())];
+    await a.close();
+    // No call has failed by a timeout, so none has waited for one.
+    for (const message of refusals) assert.match(message, /has no connection for a query in withoutT/);
+    assert.deepEqual(laterErrors, []);
+    assert.equal(await b.readCommitted(id), count - refusals.length);
+  },
+
+  async 'locked transactions inside withoutTransaction do not wait for their callers'({ a, b, key, id }) {
+    await a.run(key, () => withoutTransaction(() => a.read(id)));
+    const order = (_, n) => a.run(`${key}:${n}`, () => withoutTransaction(() => a.run(key, () => a.add(id))));
+    // The last call holds the key that the others need.
+    await Promise.all([...Array.from({ length: 2 * POOL_SIZE }, order), a.run(key, () => a.add(id))]);
+    assert.equal(await b.readCommitted(id), 2 * POOL_SIZE + 1);
   },
 
   async 'withoutTransaction leaves the transaction, also for work that outlives the method'({ a, b, key, id }) {

@@ -1,7 +1,8 @@
 import assert from 'node:assert/strict';
 import { Kysely, MysqlDialect, PostgresDialect, sql } from 'kysely';
 import { createPool } from 'mysql2';
-import { fromKysely } from 'nestjs-locked/transactions';
+import { MemoryBackend } from 'nestjs-locked/memory';
+import { fromKysely, withoutTransaction } from 'nestjs-locked/transactions';
 import { Pool } from 'pg';
 import { createClsAdapter } from './cls.mjs';
 import { addSql, assertJoins, assertRefused, DROP_FENCES, INVALID_STATEMENT, isMySql, POOL_SIZE } from './helpers.mjs';
@@ -23,7 +24,7 @@ export async function open(url, { schema }) {
     client,
     // A service derives this instance before the adapter exists.
     derived: base.withSchema(isMySql(url) ? new URL(url).pathname.slice(1) : 'public'),
-    adapt: (options) => fromKysely(client, { createTable: true, ...options }),
+    adapt: (options) => fromKysely(client, { createTable: true, poolSize: POOL_SIZE, ...options }),
     clsAdapter: (token) => createClsAdapter(token, transaction),
     transaction,
     read: async (db, id) => (await db.selectFrom('wallet').selectAll().where('id', '=', id).execute())[0].balance,
@@ -50,6 +51,12 @@ export async function open(url, { schema }) {
 }
 
 export const CASES = {
+  async 'a query in withoutTransaction needs the option poolSize'({ a, key, id }) {
+    const locks = a.manage(new MemoryBackend(), { poolSize: undefined });
+    const call = locks.run(key, { transaction: true }, () => withoutTransaction(() => a.add(id)));
+    await assert.rejects(call, /Set the option poolSize/);
+  },
+
   async 'an instance of withSchema() joins, and its transactions keep the schema'(context) {
     const { a, key, id } = context;
     const { derived } = a.orm;

@@ -72,6 +72,15 @@ export function decorate(a, method, ...list) {
 }
 
 export const CASES = {
+  async 'exception: the parameters of a filter outlast an inner RequestContext'({ a, key }) {
+    const work = async () => {
+      await core.RequestContext.create(a.db, async () => a.db.setFilterParams('tenant', { id: 7 }));
+      return a.db.getFilterParams('tenant');
+    };
+    assert.equal(await work(), undefined);
+    assert.deepEqual(await a.run(key, work), { id: 7 });
+  },
+
   async 'the flush of a request context joins, in any order of the decorators'({ a, b, key, id }) {
     const { CreateRequestContext, EnsureRequestContext } = decorators;
     const locked = () => Locked(key, { transaction: true });

@@ -29,7 +29,8 @@ export async function open(url, { schema }) {
   return {
     client,
     injected: base,
-    adapt: (options) => fromPrisma(client, { createTable: true, ...options }),
+    adapt: (options) =>
+      fromPrisma(client, { createTable: true, ...(isMySql(url) && { poolSize: POOL_SIZE }), ...options }),
     clsAdapter: (prismaInjectionToken) => new TransactionalAdapterPrisma({ prismaInjectionToken }),
     hasSavepoints: !generated.Prisma.prismaVersion.client.startsWith('6'),
     transaction: (body, level) => base.$transaction(body, level && { isolationLevel: LEVELS[level] }),
@@ -52,6 +53,14 @@ function withBatches(base, first) {
 }
 
 export const CASES = {
+  async 'exception: a query that is twice in the list of $transaction runs once'({ a, b, key, id }) {
+    const addTwice = () => a.db.$transaction(Array(2).fill(a.orm.add(a.db, id, 1)));
+    await addTwice();
+    assert.equal(await b.readCommitted(id), 2);
+    await a.run(key, addTwice);
+    assert.equal(await b.readCommitted(id), 3);
+  },
+
   async 'a batch joins'(context) {
     const { a, id } = context;
     const add = () => a.orm.add(a.db, id, 1);

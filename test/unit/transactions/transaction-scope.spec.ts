@@ -68,6 +68,8 @@ function start(method: () => Promise<unknown>, begin = createBegin('outer')): ()
     dialect: 'postgres',
     isolationLevel: undefined,
     leave: undefined,
+    isHooked: true,
+    slot: undefined,
   });
   return watch(scope.run(begin, () => method().then(() => 'result')));
 }
@@ -192,18 +194,16 @@ describe('an operation of the ORM that the method does not see to its end', () =
 });
 
 describe('a query of a transaction that was rolled back', () => {
-  it('is refused until 30 seconds after the end of the method', async () => {
+  it('is refused, however late it is', async () => {
     let runInMethod = AsyncLocalStorage.snapshot();
     start(async () => {
       runInMethod = AsyncLocalStorage.snapshot();
       router.scope!.abort(failure);
       await sleep(60_000);
     });
-    await jest.advanceTimersByTimeAsync(89_999);
-    await expect(runInMethod(() => query('early'))).rejects.toMatchObject(refusal(REFUSALS.rolledBack));
-    await jest.advanceTimersByTimeAsync(1);
-    await runInMethod(() => query('late'));
-    expect(log).toEqual(['outer: rollback', 'pool: late']);
+    await jest.advanceTimersByTimeAsync(86_400_000);
+    await expect(runInMethod(() => query('late'))).rejects.toMatchObject(refusal(REFUSALS.rolledBack));
+    expect(log).toEqual(['outer: rollback']);
   });
 });
 
