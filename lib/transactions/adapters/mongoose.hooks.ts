@@ -140,9 +140,13 @@ class MongooseHooks {
 
   private bind(session: Session, bound: TransactionScope<Session>): void {
     this.roots.set(session, bound);
-    for (const method of ['commitTransaction', 'abortTransaction']) {
-      wrapOwnMethod(session, method, (call) => this.router.guard({ bound, refusal: REFUSALS.endedByCode }, call));
-    }
+    const guard = (call: CallOriginal): unknown => this.router.guard({ bound, refusal: REFUSALS.endedByCode }, call);
+    wrapOwnMethod(session, 'commitTransaction', guard);
+    // `MongoClient.close()` aborts each transaction, and then disconnects. The rollback that the refusal begins must
+    // reach the server before that, or the server blocks the key and the documents for a minute.
+    wrapOwnMethod(session, 'abortTransaction', (call) =>
+      this.router.isOrmCalling ? call() : Promise.resolve(guard(call)).finally(() => bound.waitForEnd()),
+    );
   }
 
   private routeQuery(call: CallOriginal, args: readonly unknown[], position: number): unknown {

@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict';
+import { AsyncResource } from 'node:async_hooks';
 import { Mongoose, Schema } from 'mongoose';
 import { currentTransaction, fromMongoose } from 'nestjs-locked/transactions';
 import { assertJoins, assertRefused, FAILURE, POOL_SIZE } from './helpers.mjs';
@@ -41,6 +42,18 @@ function optionsOf(session) {
 }
 
 export const CASES = {
+  async 'closing the client ends an open transaction on the server'({ start, b, key, id }) {
+    const a = await start();
+    const close = AsyncResource.bind(() => a.orm.close());
+    await assert.rejects(a.run(key, () => a.add(id).then(close)));
+    await a.app.close();
+    // Unlike `withTransaction`, this transaction fails at once if another one still has the document.
+    const session = await b.orm.client.startSession();
+    session.startTransaction();
+    await b.orm.client.db.collection('wallets').updateOne({ _id: id }, { $inc: { balance: 1 } }, { session });
+    await session.endSession();
+  },
+
   async 'each kind of operation of a model joins'(context) {
     const { a, id } = context;
     const { wallets } = a.orm;
