@@ -171,7 +171,8 @@ export abstract class BaseTransactionRunner<Handle> implements TransactionRunner
     let committed: TransactionScope<Handle> | undefined;
     const start = async (call: TransactionCall<Handle>): Promise<unknown> => {
       const isolationLevel = options.isolationLevel ?? call.isolationLevel;
-      const scope = new TransactionScope<Handle>({ ...settings, isolationLevel });
+      const timeoutMs = options.timeoutMs ?? call.timeoutMs;
+      const scope = new TransactionScope<Handle>({ ...settings, isolationLevel, timeoutMs });
       const stopListening = lock[INTERNALS].onEnd((loss) => isHooked && loss && scope.abort(loss));
       try {
         const value = await scope.run(

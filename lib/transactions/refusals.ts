@@ -38,7 +38,7 @@ export const REFUSALS = {
     'row that such a transaction holds. Run that query before or after the locked call.',
   poolExhausted:
     'has no connection for a query in withoutTransaction(), because locked transactions have taken the whole pool. ' +
-    'Repeat the call, enlarge the pool, or run that query before or after the locked call.',
+    'Enlarge the pool, or run that query before the locked call, in a catch around it, or in afterCommit().',
   unknownPoolSize:
     'cannot run a query in withoutTransaction(), because the size of the connection pool is unknown. Set the option ' +
     'poolSize of the adapter to that size, or run that query before or after the locked call.',

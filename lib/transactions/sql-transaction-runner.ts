@@ -26,8 +26,8 @@ export interface SqlTransactionOptions extends FenceOptions, TransactionRunnerOp
   readonly createTable?: boolean | undefined;
   /**
    * How many connections the pool of the client has at most. It does not configure the pool: `withoutTransaction` needs
-   * it to keep a connection free. Default: read from the client, which is not possible with Kysely, with Prisma unless
-   * it uses `PrismaPg`, and with `FencedTransactions`.
+   * it to keep a connection free. Default: read from the client. Where that is not possible, as with Kysely and
+   * `FencedTransactions`, a query in `withoutTransaction` fails, and its error asks for this option.
    */
   readonly poolSize?: number | undefined;
 }

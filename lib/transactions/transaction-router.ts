@@ -28,6 +28,8 @@ export interface TransactionCall<Handle> extends OrmCall<Handle> {
   readonly getSavepoint: (handle: Handle) => Begin<Handle> | undefined;
   /** Calls the caller's callback. `scope` is undefined if the transaction is the application's own. */
   readonly body: (handle: Handle, scope?: TransactionScope<Handle>) => unknown;
+  /** The time after which the ORM would end this transaction without waiting for the callback, if it does that. */
+  readonly timeoutMs?: number | undefined;
   /** Default: `'callback'`. */
   readonly kind?: 'callback' | 'batch';
 }

@@ -18,6 +18,9 @@ import { checkIsolationLevel, checkStatement, REFUSALS } from './refusals.js';
 /** How long a transaction may send no statement while a query waits for it. It probably waits for that query then. */
 const MAX_IDLE_MS = 20_000;
 
+/** How long a transaction may be idle before it counts as stalled. The usual timeouts of HTTP calls are shorter. */
+const STALLED_AFTER_MS = 60_000;
+
 const EMPTY_QUEUE: Promise<void> = Promise.resolve();
 
 /**
@@ -49,6 +52,8 @@ export interface TransactionSettings {
   readonly dialect: SqlDialect | undefined;
   /** The isolation level in the spelling of the ORM, or undefined if it is the default of the database. */
   readonly isolationLevel: unknown;
+  /** The time after which the ORM ends the transaction without waiting for the body, if it does that. */
+  readonly timeoutMs: number | undefined;
   readonly leave: Leave | undefined;
   /** Whether the queries of the client reach the router. */
   readonly isHooked: boolean;
@@ -131,6 +136,8 @@ export class TransactionScope<Handle> implements LockedTransaction {
   private hasWarned = false;
   /** When the last statement ended, or Infinity while one is in flight. Only the root has this value. */
   private idleSince = systemClock.now();
+  /** When the ORM's timeout ends the transaction. */
+  private expiresAt = Infinity;
   private sentStatements = 0;
   /** The outermost transaction. */
   readonly root: TransactionScope<Handle>;
@@ -154,6 +161,16 @@ export class TransactionScope<Handle> implements LockedTransaction {
   /** Whether the code of this transaction is work that its method has left running. */
   get isLeftOver(): boolean {
     return !this.isOpen && this.root.hasBodyEnded;
+  }
+
+  /** Whether the ORM's timeout has passed. Only the root has this value. */
+  get hasExpired(): boolean {
+    return systemClock.now() >= this.expiresAt;
+  }
+
+  /** Whether the router has seen no statement for a long time. Only the root has this value. */
+  get isStalled(): boolean {
+    return systemClock.now() >= this.idleSince + STALLED_AFTER_MS;
   }
 
   /** The ORM's object for this transaction. */
@@ -408,6 +425,7 @@ export class TransactionScope<Handle> implements LockedTransaction {
     try {
       this.assertNotRolledBack();
       this.openHandle = handle;
+      if (this.parent === undefined) this.reportBegin();
       if (fence !== undefined) await this.runFenceStep(fence.enter);
       this.assertNotRolledBack();
       const value = await this.waitUnlessAborted(startBody);
@@ -424,6 +442,13 @@ export class TransactionScope<Handle> implements LockedTransaction {
       await this.queue;
       throw this.failure;
     }
+  }
+
+  private reportBegin(): void {
+    const { slot, timeoutMs = Infinity } = this.settings;
+    this.idleSince = systemClock.now();
+    this.expiresAt = this.idleSince + timeoutMs;
+    slot?.begin(this);
   }
 
   private waitUnlessAborted(startBody: () => Promise<unknown>): Promise<unknown> {

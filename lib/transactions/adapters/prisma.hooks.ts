@@ -121,12 +121,14 @@ class PrismaHooks {
     call: CallOriginal,
     client: PrismaClient,
     work: (transaction: PrismaClient) => unknown,
-    options: { readonly isolationLevel?: unknown },
+    options: { readonly isolationLevel?: unknown; readonly timeout?: unknown },
   ): unknown {
-    const defaultLevel = readProperty(this.base, '_engineConfig', 'transactionOptions', 'isolationLevel');
+    const defaults = readProperty(this.base, '_engineConfig', 'transactionOptions');
+    const defaultLevel = readProperty(defaults, 'isolationLevel');
     return this.router.transaction({
       ...this.describeCall(getDescriptor(client)),
       isolationLevel: options.isolationLevel ?? (this.router.isIntercepting ? defaultLevel : undefined),
+      timeoutMs: Number(options.timeout ?? readProperty(defaults, 'timeout')) || undefined,
       begin: async (body, { isolationLevel, timeoutMs }) => {
         const level = isolationLevel && { isolationLevel: ISOLATION_LEVEL_NAMES[isolationLevel] };
         return call([body, { ...options, ...level, ...(timeoutMs && { timeout: timeoutMs }) }]);

@@ -2,9 +2,10 @@ import assert from 'node:assert/strict';
 import { TransactionalAdapterPrisma } from '@nestjs-cls/transactional-adapter-prisma';
 import { PrismaMariaDb } from '@prisma/adapter-mariadb';
 import { PrismaPg } from '@prisma/adapter-pg';
-import { currentTransaction, fromPrisma } from 'nestjs-locked/transactions';
+import { currentTransaction, fromPrisma, withoutTransaction } from 'nestjs-locked/transactions';
 import { assertJoins, assertRefused, DROP_FENCES, INVALID_STATEMENT, isMySql, POOL_SIZE } from './helpers.mjs';
 import { toInjected } from './instrumentation.mjs';
+import { createGate } from './run-suite.mjs';
 
 const LEVELS = { 'READ COMMITTED': 'ReadCommitted', SERIALIZABLE: 'Serializable' };
 
@@ -112,6 +113,17 @@ export const CASES = {
       const call = client.$transaction(() => a.locks.run(key, assert.fail));
       await assert.rejects(call, /requested inside an open transaction/);
     }
+  },
+
+  async 'methods that hang beyond their timeout keep no other call waiting'({ a, key, id }) {
+    await a.run(key, () => withoutTransaction(() => a.read(id)));
+    const provider = createGate();
+    const hang = (_, n) => a.run(`${key}:${n}`, () => provider.opened, { timeoutMs: 500 });
+    // Without their timeout, each poolful would be counted for a minute, and the case would not end in time.
+    const hanging = Promise.allSettled(Array.from({ length: 3 * POOL_SIZE }, hang));
+    await a.run(key, () => a.add(id));
+    provider.open();
+    await hanging;
   },
 
   async 'a call may have its own timeout'({ a, b, key, id }) {

@@ -1,9 +1,10 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { afterEach, beforeEach, expect, it } from '@jest/globals';
+import { afterEach, beforeEach, expect, it, jest } from '@jest/globals';
 import { MemoryBackend } from '../../../lib/backends/memory/index.js';
 import { type Lock, LockManager } from '../../../lib/core/index.js';
 import { ConnectionBudget, type ConnectionSlot } from '../../../lib/transactions/connection-budget.js';
 import { REFUSALS } from '../../../lib/transactions/refusals.js';
+import { useFakeTimeouts } from '../../support/fake-timeouts.js';
 
 let locks: LockManager;
 let lock: Lock;
@@ -14,7 +15,10 @@ beforeEach(async () => {
   lock = await locks.acquire('a');
   budget = new ConnectionBudget();
 });
-afterEach(() => locks.close());
+afterEach(() => {
+  jest.useRealTimers();
+  return locks.close();
+});
 
 /** Starts transactions, and returns a list that receives their slots when they may ask the pool. */
 async function start(count: number, { poolSize = 4 } = {}): Promise<ConnectionSlot[]> {
@@ -59,6 +63,25 @@ it('lets the holders of a key pass for which an open transaction waits', async (
   expect(waiting).toHaveLength(0);
   first!.dependOn(lock.key);
   expect([await start(1), waiting].map(({ length }) => length)).toEqual([1, 1]);
+});
+
+it.each([
+  { state: 'hasExpired', admitted: [1, 2, 3] },
+  { state: 'isStalled', admitted: [0, 0, 1] },
+] as const)('admits $admitted waiters when one open transaction after another $state', async ({ state, admitted }) => {
+  useFakeTimeouts();
+  const slots = await start(3);
+  slots[0]!.borrow();
+  const waiting = await start(4);
+  const counts: number[] = [];
+  for (const slot of slots) {
+    slot.begin({ hasExpired: false, isStalled: false, [state]: true });
+    await jest.advanceTimersByTimeAsync(1_000);
+    counts.push(waiting.length);
+  }
+  expect(counts).toEqual(admitted);
+  for (const slot of [...slots, ...waiting]) slot.release();
+  expect(jest.getTimerCount()).toBe(0);
 });
 
 it('goes on with a pool of one, also after a waiter has lost its lock', async () => {

@@ -67,12 +67,25 @@ function start(method: () => Promise<unknown>, begin = createBegin('outer')): ()
     fencingTokens: new Map(),
     dialect: 'postgres',
     isolationLevel: undefined,
+    timeoutMs: undefined,
     leave: undefined,
     isHooked: true,
     slot: undefined,
   });
   return watch(scope.run(begin, () => method().then(() => 'result')));
 }
+
+it('a transaction is stalled when it has sent no statement for a minute', async () => {
+  const answers: unknown[] = [];
+  start(async () => {
+    const ask = (): unknown => answers.push(router.scope?.isStalled);
+    await sleep(59_000).then(ask);
+    await Promise.all([query('slow', 90_000), sleep(80_000).then(ask)]);
+    await sleep(60_000).then(ask);
+  });
+  await jest.advanceTimersByTimeAsync(300_000);
+  expect(answers).toEqual([false, false, true]);
+});
 
 describe("a listener's query", () => {
   let getListenerOutcome: () => unknown;
