@@ -214,15 +214,14 @@ async function openRedis(
     (warning) => warning.startsWith(NO_INFO_CONSEQUENCE) && /NOPERM|unknown command/.test(warning),
   );
   if (!isClusterNode && !isModeUnknown) return backend;
-  const kind: RedisClientKind = isClusterNode && !actsAsApplication ? 'cluster' : 'standalone';
-  printNote?.(
+  const doubt =
     `The server ${isClusterNode ? 'is' : 'refuses INFO, and may be'} in cluster mode. The command cannot know which ` +
-      `client your application has, so its result holds only for a ${kind} client. Pass --redis-client cluster, or ` +
-      '--redis-client standalone for RedisBackend({ url }).',
-  );
-  if (kind === 'standalone') return backend;
-  await backend.close();
-  return open(await createClusterConnection(address, hasIoredis));
+    'client your application has';
+  const remedy = 'Pass --redis-client cluster, or --redis-client standalone for RedisBackend({ url }).';
+  if (isClusterNode) await backend.close();
+  if (isClusterNode && actsAsApplication) throw new LockConfigError(`${doubt}. ${remedy}`);
+  printNote?.(`${doubt}, so its result holds only for a ${isClusterNode ? 'cluster' : 'standalone'} client. ${remedy}`);
+  return isClusterNode ? open(await createClusterConnection(address, hasIoredis)) : backend;
 }
 
 /** The URL is that of one node. The credentials and TLS apply to all nodes. */

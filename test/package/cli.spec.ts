@@ -252,10 +252,11 @@ describe('the installed command', () => {
       expect((await run(['inspect', 'standalone', '--url', url])).all).toMatch(
         /cannot know.*only for a cluster client/,
       );
-      expect(await run(['check', '--strict', '--url', url])).toMatchObject({
-        code: 1,
-        all: expect.stringContaining('only for a standalone client'),
+      expect(await run(['check', '--url', url])).toMatchObject({
+        code: 2,
+        all: expect.stringContaining('Pass --redis-client'),
       });
+      expect(await run(['check', '--strict', '--url', url, '--redis-client', 'standalone'])).toMatchObject({ code: 1 });
       expect(await run(['check', '--strict', '--url', url, '--redis-client', 'cluster'])).toMatchObject({ code: 0 });
     } finally {
       await cluster.stop();

@@ -21,8 +21,8 @@ const MIN_CONNECT_TIMEOUT_MS = 10_000;
 export class RedisConnector {
   private isClosed = false;
   private hasConnected = false;
-  /** How many calls of `connect` in a row have timed out. Each gives the long timeout to another server. */
-  private timeoutCount = 0;
+  /** How many attempts of each kind have hung since the last result, so that the next ones ask other servers. */
+  private hungAttempts = { long: 0, short: 0 };
   /** For each pending `connect`, the function that rejects it. */
   private readonly pendingRejections = new Set<(reason: Error) => void>();
   private readonly connectTimeoutMs: number;
@@ -43,11 +43,10 @@ export class RedisConnector {
     const { timeouts, connectTimeoutMs } = this;
     return new Promise((resolve, reject) => {
       const attempts: AbortController[] = [];
-      const { timeoutCount } = this;
-      let index = timeoutCount;
+      const counts = { ...this.hungAttempts };
       let nextAttemptTimer: Timer | undefined;
       const finish = (winner?: AbortController): void => {
-        this.timeoutCount = 0;
+        this.hungAttempts = { long: 0, short: 0 };
         this.pendingRejections.delete(fail);
         timeouts.cancel(timeout);
         timeouts.cancel(nextAttemptTimer);
@@ -59,12 +58,13 @@ export class RedisConnector {
       };
       const addAttempt = (): void => {
         if (attempts.length === 2) attempts.pop()?.abort();
+        const index = attempts.length === 0 ? counts.long++ : ++counts.short;
         const attempt = new AbortController();
         // Each client of the attempt listens to the signal, and an attempt may ask many nodes.
         setMaxListeners(0, attempt.signal);
         attempts.push(attempt);
         nextAttemptTimer = timeouts.start(this.commandTimeoutMs, false, addAttempt);
-        startAttempt({ signal: attempt.signal, index: index++ }).then(
+        startAttempt({ signal: attempt.signal, index }).then(
           (result) => {
             if (attempt.signal.aborted) return;
             this.hasConnected = true;
@@ -78,7 +78,7 @@ export class RedisConnector {
       };
       const timeout = timeouts.start(connectTimeoutMs, false, () => {
         fail(createTimeoutError(connectTimeoutMs));
-        this.timeoutCount = timeoutCount + 1;
+        this.hungAttempts = counts;
       });
       this.pendingRejections.add(fail);
       addAttempt();

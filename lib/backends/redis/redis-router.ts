@@ -173,13 +173,18 @@ export class RedisRouter implements RedisTransport {
     // All keys and channels with the same hash tag are on the same server.
     const bucket = key.slice(0, key.indexOf('}'));
     const address = this.addressByBucket.get(bucket);
+    const fail = (server: string, error: Error): never => {
+      // `subscribe` has just reached this node. A discovery would need a further connection, which it may be refusing.
+      if (this.isCluster && pool === this.subscriberPool) throw error;
+      return this.forgetServerAndThrow(server, error);
+    };
     const sendTo = (server: string): Promise<unknown> =>
       pool.send(server, command, args).catch((error: Error) => {
         const [, redirectType, target] = /^(MOVED|ASK) \d+ (\S+)/.exec(error.message) ?? [];
-        if (target === undefined) return this.forgetServerAndThrow(server, error);
+        if (target === undefined) return fail(server, error);
         if (redirectType === 'MOVED') this.moveBucket(bucket, target);
         else pool.send(target, 'asking', []).catch(() => undefined);
-        return pool.send(target, command, args).catch((cause: Error) => this.forgetServerAndThrow(target, cause));
+        return pool.send(target, command, args).catch((cause: Error) => fail(target, cause));
       });
     return address === undefined ? this.assignRandomPrimary(bucket).then(sendTo) : sendTo(address);
   }

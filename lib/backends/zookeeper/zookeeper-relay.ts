@@ -15,7 +15,7 @@ import {
   RESPONSE_TIMEOUT_RATIO,
   type SessionClock,
 } from './session-dependencies.js';
-import type { ZooKeeperSettings } from './zookeeper.options.js';
+import type { ServerAddress, ZooKeeperSettings } from './zookeeper.options.js';
 
 /**
  * If the driver has received nothing for this fraction of the session timeout, the relay forwards its next own
@@ -92,8 +92,10 @@ export class ZooKeeperRelay implements Relay {
   private serverCursor: number;
   /** The monotonic time at which a server last responded to a handshake. Undefined until the session exists. */
   private connectedAt: number | undefined;
-  /** How many handshakes in a row got neither a response nor a refusal in time. */
+  /** How many handshakes have timed out since a server last responded, or began to refuse them. */
   private silentHandshakes = 0;
+  /** The addresses of the servers that have closed the connection in a handshake since the last response. */
+  private readonly refusingServers = new Set<string>();
   private isClosed = false;
 
   constructor(
@@ -285,15 +287,27 @@ export class ZooKeeperRelay implements Relay {
     if (isConnected && this.isWaiting(driver)) {
       hasResponded = await waitWithTimeout(timeouts, handshakeMs, this.performHandshake(driver, server));
       if (hasResponded === undefined) this.silentHandshakes += 1;
-      else if (this.isWaiting(driver)) this.silentHandshakes = 0;
+      else if (!hasResponded && this.isWaiting(driver)) this.recordRefusal(next.address);
     }
     if (!hasResponded) {
       server.destroy();
       return false;
     }
+    this.silentHandshakes = 0;
+    this.refusingServers.clear();
     this.connectedAt = this.clock.now();
     this.servers.recordResponse(cursor);
     return true;
+  }
+
+  /**
+   * A server's first refusal may mean that an election has begun, after which the silent leader must cost little time.
+   * A server that keeps refusing must not take the time from slow ones.
+   */
+  private recordRefusal({ host, port }: ServerAddress): void {
+    const address = `${host}:${port}`;
+    if (!this.refusingServers.has(address)) this.silentHandshakes = 0;
+    this.refusingServers.add(address);
   }
 
   private isWaiting(driver: Socket): boolean {

@@ -1,7 +1,7 @@
 import { describe, expect } from '@jest/globals';
 import { Cluster, Redis } from 'ioredis';
 import { Cluster as Cluster5, Redis as Redis5 } from 'ioredis5';
-import { createCluster } from 'redis';
+import { createCluster, createSentinel } from 'redis';
 import { type RedisConnection } from '../../../lib/backends/redis/index.js';
 import { type LockManager } from '../../../lib/core/index.js';
 import { startRedisCluster } from '../../support/redis-cluster.js';
@@ -65,6 +65,39 @@ describe.each(FAULTS)('locks work again if the only node that a client names %s'
 
     await handOverInTurn([...used, ...unused]);
   });
+
+  it('with a Sentinel client of node-redis', async (redis) => {
+    const setUp = await startRedisSentinel();
+    redis.cleanups.push(() => setUp.stop());
+    const sentinel = setUp.sentinels[0]!;
+    const client = createSentinel({ name: setUp.options.name, sentinelRootNodes: [getAddress(sentinel)] });
+    await client.on('error', () => undefined).connect();
+    redis.cleanups.push(() => void client.destroy().catch(() => undefined));
+    const used = openAll(redis, [{ client }, { client }]);
+    await handOverInTurn(used);
+
+    await fail(sentinel);
+    for (const type of ['normal', 'pubsub']) await setUp.master.admin.call('CLIENT', 'KILL', 'TYPE', type);
+
+    await handOverInTurn(used);
+  });
+});
+
+it('a Cluster that accepts no further connection is used through the open one', async (redis) => {
+  const node = await startSingleNodeCluster(redis);
+  const backend = redis.backend({ client: new Cluster([getAddress(node)], { lazyConnect: true }) });
+  const claim = backend.claim({ key: 'a', id: 'x', maxHolders: 1, leaseMs: 600_000 });
+  await claim.attempt({ enqueue: true });
+  await node.admin.config('SET', 'maxclients', 1);
+
+  await node.admin.call('CLIENT', 'KILL', 'TYPE', 'pubsub');
+  await until('the subscription fails', () =>
+    expect(claim.attempt({ enqueue: true }))
+      .rejects.toThrow()
+      .then(() => true),
+  );
+
+  expect(await claim.renew(600_000)).toBe('renewed');
 });
 
 it('locks follow a Cluster whose only node is replaced by a later one', async (redis) => {

@@ -1,5 +1,6 @@
 import { afterAll, describe, expect, it } from '@jest/globals';
 import { TcpProxy } from '../../support/tcp-proxy.js';
+import { CLOSED_PORT } from '../../support/test-redis.js';
 import { TestZooKeeper } from '../../support/test-zookeeper.js';
 import { until } from '../../support/until.js';
 
@@ -52,14 +53,14 @@ describe('a session', () => {
     expect(await lock.release()).toBe(true);
   });
 
-  it.concurrent('is resumed if all servers are slow', async () => {
-    const servers = await Promise.all([startProxy(), startProxy()]);
+  it.concurrent('is resumed if one server closes each connection, and the others are slow', async () => {
+    const servers = await Promise.all([startProxy(), startProxy(), startProxy()]);
     const locks = zooKeeper.manager({ connect: toConnect(servers), sessionTimeoutMs });
     const lock = await locks.acquire('slow');
-    for (const server of servers) {
-      server.toClient.delay(1_400);
-      server.resetConnections();
-    }
+    const [closing, ...slow] = servers;
+    closing.target = CLOSED_PORT;
+    for (const server of slow) server.toClient.delay(1_400);
+    for (const server of servers) server.resetConnections();
     await until('the server answers again', () => locks.inspect('other'));
     for (const server of servers) server.toClient.forward();
     expect(await lock.release()).toBe(true);

@@ -1,4 +1,4 @@
-import { type ConnectAttempt, rotateSeeds } from './redis-driver.interface.js';
+import { type ConnectAttempt, orderSeeds } from './redis-driver.interface.js';
 
 /** The addresses of the nodes of a Cluster. */
 export interface ClusterNodes {
@@ -24,9 +24,9 @@ export class ClusterDiscovery {
 
   /** Rejects with the error of the configured nodes if no node knows a primary. */
   readonly findPrimaries = async (attempt: ConnectAttempt): Promise<readonly string[]> => {
-    const seeds = [undefined, ...new Set([...this.getClientNodes(), ...this.knownNodes])];
+    const remembered = [...new Set([...this.getClientNodes(), ...this.knownNodes])];
     let configuredError: unknown;
-    for (const seed of rotateSeeds(seeds, attempt)) {
+    for (const seed of orderSeeds([undefined], remembered, attempt)) {
       attempt.signal.throwIfAborted();
       try {
         const { primaries, replicas } = await this.queryNodes(seed, attempt.signal);

@@ -10,8 +10,8 @@ import {
   type ClientListeners,
   type RedisDriver,
   type ServerAddress,
+  orderSeeds,
   parseAddress,
-  rotateSeeds,
 } from './redis-driver.interface.js';
 
 /**
@@ -168,7 +168,9 @@ function selectSentinels(options: RedisOptions | undefined, known: Sentinels, at
   const toName = ({ host, port }: Sentinels[number] = {}): string => `${host}:${port}`;
   const preferred = configured.filter((sentinel) => toName(sentinel) === toName(known[0]));
   const byName = new Map([...preferred, ...configured, ...known].map((sentinel) => [toName(sentinel), sentinel]));
-  return { sentinels: rotateSeeds([...byName.values()], attempt) };
+  const sentinels = [...byName.values()];
+  const configuredCount = new Set(configured.map(toName)).size;
+  return { sentinels: orderSeeds(sentinels.slice(0, configuredCount), sentinels.slice(configuredCount), attempt) };
 }
 
 /** Returns a client that was just created with `lazyConnect`. Only a real client then has the status `wait`. */

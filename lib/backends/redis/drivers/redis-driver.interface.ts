@@ -33,13 +33,19 @@ export interface ConnectAttempt {
 }
 
 /**
- * Lets each attempt begin with another sentinel or node, because an attempt does not get past one that is silent.
+ * Returns the order in which an attempt asks the sentinels or nodes. An attempt does not get past a silent one, so each
+ * begins with another. Every second attempt begins with a configured one, however many remembered ones are silent.
  *
  * @internal
  */
-export function rotateSeeds<T>(seeds: readonly T[], { index }: ConnectAttempt): T[] {
-  const start = index % seeds.length;
-  return [...seeds.slice(start), ...seeds.slice(0, start)];
+export function orderSeeds<T>(configured: readonly T[], remembered: readonly T[], { index }: ConnectAttempt): T[] {
+  const lists = remembered.length === 0 ? [configured] : [configured, remembered];
+  return rotate(lists, index).flatMap((seeds) => rotate(seeds, Math.floor(index / lists.length)));
+}
+
+function rotate<T>(items: readonly T[], count: number): T[] {
+  const start = count % items.length;
+  return [...items.slice(start), ...items.slice(0, start)];
 }
 
 /**

@@ -1,4 +1,4 @@
-// Checks the table of failovers in docs/failures.md, and prints its figures.
+// Checks the settings with which docs/failures.md says that locks survive, and prints the times for its table.
 import { readFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterEach, describe, expect, it } from '@jest/globals';
@@ -12,6 +12,8 @@ const REPLICAS = 3;
 const KEYS = Array.from({ length: 12 }, (_, index) => `order:${index}`);
 /** How long after the fault a client may take to recover. The slowest servers need half of it. */
 const RECOVERY_TIMEOUT_MS = 65_000;
+/** How much later than the plain client locks may recover. A request to a silent server must time out first. */
+const MAX_LAG_MS = 15_000;
 
 const cleanups: (() => unknown)[] = [];
 afterEach(async () => {
@@ -23,8 +25,11 @@ describe.each(Object.entries(TOPOLOGIES))('%s, as its page configures it,', (row
     const { failingServers, clients } = await start((cleanup) => cleanups.push(cleanup));
     const applications = await Promise.all(clients.map((client) => startApplication(client, readLeaseMs(row))));
     cleanups.push(() => Promise.all(failingServers.map((server) => server.kill())));
-    // The worst moment for a fault.
-    await until('all leases are about to be renewed', () => applications.every(({ isRenewalNear }) => isRenewalNear()));
+    // The worst moment for a fault. The renewals of several applications might never coincide.
+    await until(
+      'a lease is about to be renewed',
+      applications.find(({ client }) => !client.mayLoseLocks)!.isRenewalNear,
+    );
 
     for (const server of failingServers) await server[fault]();
 
@@ -39,6 +44,7 @@ describe.each(Object.entries(TOPOLOGIES))('%s, as its page configures it,', (row
       expect(lockedMs).toBeLessThan(Infinity);
       await Promise.all(KEYS.map((key) => idle.run(`${client.name}:idle:${key}`, () => undefined)));
       if (client.mayLoseLocks) return;
+      expect(lockedMs).toBeLessThan(plainMs + MAX_LAG_MS);
       expect(kept).toBe(held.length);
       for (const { key } of held) expect(await idle.tryAcquire(key, { backendTimeoutMs: 60_000 })).toBeNull();
     };
@@ -71,8 +77,12 @@ async function startApplication(client: Client, leaseMs: number | undefined) {
     heldByDefault.push(await getReplica(key).acquire(`${client.name}:default:${key}`));
   }
   const last = held.at(-1)!;
-  const fullMs = last.remainingMs;
-  const isRenewalNear = (): boolean => last.remainingMs < (fullMs * 2) / 3 + 300;
+  // On ZooKeeper, a new lock shares the lease of its session, so the full lease may show only after a renewal.
+  let fullMs = 0;
+  const isRenewalNear = (): boolean => {
+    fullMs = Math.max(fullMs, last.remainingMs);
+    return last.remainingMs < (fullMs * 2) / 3 + 300;
+  };
   cleanups.push(() => Promise.allSettled([...held, ...heldByDefault].map((lock) => lock.release())));
   return { client, idle, held, heldByDefault, locked, plain, isRenewalNear };
 }

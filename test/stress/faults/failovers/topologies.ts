@@ -1,5 +1,6 @@
 import { fork } from 'node:child_process';
-import { once } from 'node:events';
+import { randomUUID } from 'node:crypto';
+import { EventEmitter, once } from 'node:events';
 import { join } from 'node:path';
 import type { DynamicModule, Type } from '@nestjs/common';
 import { Cluster, Redis } from 'ioredis';
@@ -138,12 +139,15 @@ export const TOPOLOGIES: Readonly<Record<string, (onCleanup: OnCleanup) => Promi
     process.env['ZOOKEEPER_CONNECT'] = connect;
     const child = fork(join(import.meta.dirname, 'zookeeper-client.process.ts'), [connect], {
       execArgv: ['--import', join(import.meta.dirname, '../../../support/typescript.mjs')],
-    }).setMaxListeners(0);
+    });
     onCleanup(() => child.kill('SIGKILL'));
     await once(child, 'message');
-    const write = (key: string): Promise<unknown> => {
-      child.send(key);
-      return once(child, 'message');
+    const responses = new EventEmitter();
+    child.on('message', (id) => responses.emit(String(id)));
+    const write = (): Promise<unknown> => {
+      const id = randomUUID();
+      child.send(id);
+      return once(responses, id);
     };
     const withSession = (sessionTimeoutMs: number): Client => ({
       name: `session of ${sessionTimeoutMs} ms`,

@@ -3,9 +3,9 @@ import { RawZooKeeperClient } from '../../../support/raw-zookeeper-client.js';
 
 const client = await RawZooKeeperClient.connect(process.argv[2]!, 40_000);
 process.on('disconnect', () => process.exit());
-process.on('message', () => {
+process.on('message', (id) => {
   client.write('/', '').then(
-    () => process.send!('written'),
+    () => process.send!(id),
     () => undefined,
   );
 });
