@@ -132,7 +132,7 @@ export abstract class BaseTransactionRunner<Handle> implements TransactionRunner
     // Work that an ended transaction has left running is still in the contexts of that transaction.
     const beginOutside = (): Promise<T> =>
       runOutsideTransactions(begin, ({ client, kind }) => client === router && kind === 'member');
-    // A poller or a retry goes on after a rollback. A reentrant call is meant as a part of its caller, and does not.
+    // A poller or a retry continues after a rollback. A reentrant call is a part of its caller, and is refused.
     const { scope } = router;
     if (scope?.isLeftOver && !isReentrant) return scope.waitForEnd().then(beginOutside);
     return router.route({}, join, beginOutside);
