@@ -1,6 +1,6 @@
 // The second step of "npm run build": bundles the output of tsc into dist, as ES modules and as CommonJS.
 // Each entry point becomes one file, because Node.js needs time for each file that it loads.
-import { readdirSync, readFileSync, rmSync } from 'node:fs';
+import { existsSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { posix, relative, resolve, sep } from 'node:path';
 import { transformSync } from '@swc/core';
 
@@ -10,10 +10,13 @@ const COMPILED = 'dist-tsc';
 const SHARED_CHUNKS = {
   core: /^(core|errors|utils)\//,
   diagnostics: /^(diagnostics\/reports|jobs\/records)\//,
+  'transaction-context': /^transactions\/(transaction-context|noop-transactions)\./,
   memory: /^backends\/memory\//,
-  nest: /^((get-)?lock[^/]+$|(decorators|discovery|filters|interceptors|interop|invocation|jobs\/engine|jobs\/schedules|scheduling|shutdown)\/)/,
+  nest: /^((?!index|validate)[^/]+$|diagnostics\/[^/]+$|(decorators|discovery|filters|interceptors|interop|invocation|jobs|shutdown|transactions\/discovery)\/)/,
   survey: /^diagnostics\/survey\//,
 };
+/** The relative path of an import in a declaration file. */
+const RELATIVE_IMPORT = /(?<=(?:from |import[ (])['"])\.[^'"]+(?=\.js['"])/g;
 /** A private member in a declaration file, with its comment. */
 const PRIVATE_MEMBER = /^(?: +\/\*\*(?:(?!\*\/)[^])*\*\/\n)? +private (?!constructor).*;\n/gm;
 
@@ -24,10 +27,15 @@ const entries = Object.values(packageJson.exports).flatMap(
 );
 /** The module that `bin` in package.json names. Nothing imports it, so it needs no types and no CommonJS copy. */
 const COMMAND = 'cli/main';
-const splitPath = (path) => relative(COMPILED, path).split(sep);
+/** dist has no folder `features`, so that `nestjs-locked/transactions` is found in `dist/transactions`. */
+const toPublished = (module) => module.replace(/^features\//, '');
+const toCompiled = (entry) => (existsSync(`${COMPILED}/${entry}.js`) ? entry : `features/${entry}`);
+const getPublishedPath = (path) => toPublished(relative(COMPILED, path).split(sep).join('/'));
 
 export default {
-  input: Object.fromEntries([...entries, COMMAND].map((entry) => [entry, resolve(COMPILED, `${entry}.js`)])),
+  input: Object.fromEntries(
+    [...entries, COMMAND].map((entry) => [entry, resolve(COMPILED, `${toCompiled(entry)}.js`)]),
+  ),
   external: (name, importer, isResolved) => importer !== undefined && !isResolved && !name.startsWith('.'),
   treeshake: false,
   // The value of a top-level `this`, which TypeScript's decorator helpers read.
@@ -38,10 +46,9 @@ export default {
   plugins: [cleanFolders(), embedDashboardPage(), embedVersion(), emitBothModuleFormats(), emitDeclarations()],
   output: {
     dir: 'dist',
-    manualChunks: (path) =>
-      Object.keys(SHARED_CHUNKS).find((name) => SHARED_CHUNKS[name].test(splitPath(path).join('/'))),
+    manualChunks: (path) => Object.keys(SHARED_CHUNKS).find((name) => SHARED_CHUNKS[name].test(getPublishedPath(path))),
     chunkFileNames: ({ name, moduleIds }) =>
-      `chunks/${name in SHARED_CHUNKS ? `${name}.js` : splitPath(moduleIds.at(-1)).join('-')}`,
+      `chunks/${name in SHARED_CHUNKS ? `${name}.js` : getPublishedPath(moduleIds.at(-1)).replaceAll('/', '-')}`,
     hoistTransitiveImports: false,
     minifyInternalExports: false,
   },
@@ -58,11 +65,11 @@ function cleanFolders() {
 
 /** Puts the files of the dashboard page into the code, because an application that is bundled has no other files. */
 function embedDashboardPage() {
-  const folder = 'lib/dashboard/public';
+  const folder = 'lib/features/dashboard/public';
   return {
     name: 'embed-dashboard-page',
     load(path) {
-      if (path !== resolve(COMPILED, 'dashboard/assets.js')) return null;
+      if (path !== resolve(COMPILED, 'features/dashboard/assets.js')) return null;
       const files = readdirSync(folder).map((name) => [name, readFileSync(`${folder}/${name}`, 'utf8')]);
       return `export const ASSETS = ${JSON.stringify(Object.fromEntries(files), null, 2)};\n`;
     },
@@ -109,15 +116,19 @@ function emitDeclarations() {
   return {
     name: 'emit-declarations',
     generateBundle() {
-      const modules = new Set(entries);
+      const modules = new Set(entries.map(toCompiled));
       // The loop also visits the modules that it adds to the set.
       for (const module of modules) {
-        const source = readFileSync(`${COMPILED}/${module}.d.ts`, 'utf8').replace(PRIVATE_MEMBER, '');
+        const toPublishedImport = (path) => {
+          const imported = posix.join(posix.dirname(module), path);
+          modules.add(imported);
+          return posix.relative(posix.dirname(toPublished(module)), toPublished(imported)).replace(/^(?!\.)/, './');
+        };
+        const source = readFileSync(`${COMPILED}/${module}.d.ts`, 'utf8')
+          .replace(PRIVATE_MEMBER, '')
+          .replace(RELATIVE_IMPORT, toPublishedImport);
         for (const folder of ['', 'commonjs/']) {
-          this.emitFile({ type: 'asset', fileName: `${folder}${module}.d.ts`, source });
-        }
-        for (const [, path] of source.matchAll(/(?:from |import[ (])['"](\.[^'"]+)\.js['"]/g)) {
-          modules.add(posix.join(posix.dirname(module), path));
+          this.emitFile({ type: 'asset', fileName: `${folder}${toPublished(module)}.d.ts`, source });
         }
       }
     },

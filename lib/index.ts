@@ -2,11 +2,11 @@
 // application loads only the client library that it uses.
 export * from './core/index.js';
 export { InjectLockService } from './decorators/inject-lock-service.decorator.js';
-export { LeaderElection } from './decorators/leader-election.decorator.js';
+export { LeaderElection } from './features/jobs/decorators/leader-election.decorator.js';
 export { Locked } from './decorators/locked.decorator.js';
 export type { LockedDecorator, LockKeysOrResolver } from './decorators/locked.types.js';
-export { OnOneInstance } from './decorators/on-one-instance.decorator.js';
-export { WithoutOverlapping } from './decorators/without-overlapping.decorator.js';
+export { OnOneInstance } from './features/jobs/decorators/on-one-instance.decorator.js';
+export { WithoutOverlapping } from './features/jobs/decorators/without-overlapping.decorator.js';
 export type { LockErrorResponse, LockErrorResponseFactory } from './errors/lock-error-response.interface.js';
 export { LockErrorFilter } from './filters/lock-error.filter.js';
 export { LockInterceptor } from './interceptors/lock.interceptor.js';
@@ -17,12 +17,16 @@ export type { LockModuleExtras, LockModuleOptions, LockOptionsFactory } from './
 export { LOCK_MODULE_OPTIONS } from './lock.constants.js';
 export { LockModule } from './lock.module.js';
 export { LockService } from './lock.service.js';
-export type { ProviderKey } from './scheduling/create-key-resolver.js';
-export type { JobOptions, OnOneInstanceOptions, ScheduledJobOptions } from './scheduling/job-options.interface.js';
-export { JobScheduler } from './scheduling/job-scheduler.js';
+export type { ProviderKey } from './features/jobs/scheduling/create-key-resolver.js';
+export type {
+  JobOptions,
+  OnOneInstanceOptions,
+  ScheduledJobOptions,
+} from './features/jobs/scheduling/job-options.interface.js';
+export { JobScheduler } from './features/jobs/scheduling/job-scheduler.js';
 export type {
   LeaderElectionOptions,
   OnLeadershipAcquired,
   OnLeadershipLost,
-} from './scheduling/leader-election.interface.js';
-export { currentTick } from './scheduling/scheduled-job.js';
+} from './features/jobs/scheduling/leader-election.interface.js';
+export { currentTick } from './features/jobs/scheduling/scheduled-job.js';

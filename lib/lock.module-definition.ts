@@ -4,7 +4,6 @@ import { provideOnce } from './interop/provide-once.util.js';
 import type { LockModuleExtras, LockModuleOptions } from './lock-module-options.interface.js';
 import { DEFAULT_MODULE_NAME, LOCK_MODULE_OPTIONS } from './lock.constants.js';
 import { createLockProviders } from './lock.providers.js';
-import { JobScheduler } from './scheduling/job-scheduler.js';
 
 /** The generated base class of LockModule, and the parameter types of `forRoot` and `forRootAsync`. */
 export const { ConfigurableModuleClass, OPTIONS_TYPE, ASYNC_OPTIONS_TYPE } =
@@ -34,7 +33,7 @@ function convertOptionsToFactory(provider: Provider): Provider {
   return 'useFactory' in provider ? provideOnce(provider) : provider;
 }
 
-/** Adds the LockService with the given name to the module definition, and exports it and JobScheduler. */
+/** Adds the LockService with the given name to the module definition, and exports it. */
 function addLockService(definition: DynamicModule, { name, isGlobal = true }: LockModuleExtras): DynamicModule {
   const token = getLockServiceToken(name);
   return {
@@ -44,6 +43,6 @@ function addLockService(definition: DynamicModule, { name, isGlobal = true }: Lo
       ...(definition.providers ?? []).map(convertOptionsToFactory),
       ...createLockProviders(name ?? DEFAULT_MODULE_NAME),
     ],
-    exports: [token, JobScheduler],
+    exports: [token],
   };
 }

@@ -13,15 +13,42 @@ import { detectDuplicatePackage } from './discovery/detect-duplicate-package.js'
 import { HandlerWrapper } from './discovery/handler-wrapper.js';
 import { LockExplorer } from './discovery/lock.explorer.js';
 import { LockConfigError } from './errors/lock-config.error.js';
+import { createReporterProvider } from './features/diagnostics/process-reporter.provider.js';
+import { JobExplorer } from './features/jobs/job.explorer.js';
+import { JobScheduler } from './features/jobs/scheduling/job-scheduler.js';
+import { TransactionExplorer } from './features/transactions/discovery/transaction.explorer.js';
+import { noopTransactions } from './features/transactions/noop-transactions.js';
+import { setAfterCommitLogger } from './features/transactions/transaction-context.js';
 import { LockErrorFilter } from './filters/lock-error.filter.js';
 import { orderLifecycleHooks } from './interop/nest-core.adapter.js';
 import { provideOnce } from './interop/provide-once.util.js';
+import { MockSubstitute } from './invocation/mock-substitute.js';
 import { ASYNC_OPTIONS_TYPE, ConfigurableModuleClass, OPTIONS_TYPE } from './lock.module-definition.js';
 import { EXTRA_RULES } from './lock.providers.js';
-import { validateAsyncOptions } from './module-options.util.js';
 import { LockDrainService } from './shutdown/lock-drain.service.js';
 import { RunningCallsService } from './shutdown/running-calls.service.js';
 import { assertOptionsObject, validateOptions } from './utils/validate-options.js';
+import { validateAsyncOptions } from './validate-async-options.util.js';
+
+// Apart from the entry points and `testing`, only this file imports the features. It wires them in here.
+setAfterCommitLogger(new Logger('LockService'));
+MockSubstitute.useTransactions(noopTransactions);
+
+/** The providers of the features that have startup hooks. */
+const FEATURE_EXPLORERS: Provider[] = [
+  provideClassOnce(TransactionExplorer, [ModulesContainer]),
+  provideClassOnce(JobExplorer, [ModulesContainer, LockExplorer]),
+];
+
+/** Adds the providers of the features to the LockModule with this name. */
+function addFeatures(module: DynamicModule, name: string | undefined): DynamicModule {
+  const scheduler = { provide: JobScheduler, inject: [ModulesContainer], useFactory: JobScheduler.of };
+  return {
+    ...module,
+    providers: [...(module.providers ?? []), createReporterProvider(name), scheduler],
+    exports: [...(module.exports ?? []), JobScheduler],
+  };
+}
 
 /** Provides one instance of a class for each application, even if a lazy module makes Nest create it again. */
 function provideClassOnce<T>(type: Type<T>, inject: InjectionToken[]): Provider {
@@ -34,7 +61,7 @@ function provideClassOnce<T>(type: Type<T>, inject: InjectionToken[]): Provider 
  */
 @Module({
   imports: [DiscoveryModule],
-  providers: [provideClassOnce(LockExplorer, [ModulesContainer, DiscoveryService])],
+  providers: [provideClassOnce(LockExplorer, [ModulesContainer, DiscoveryService]), ...FEATURE_EXPLORERS],
 })
 class LockExplorerModule {
   /**
@@ -103,7 +130,7 @@ export class LockModule extends ConfigurableModuleClass {
   static override forRoot(options: typeof OPTIONS_TYPE = {}): DynamicModule {
     assertOptionsObject(options, 'LockModule');
     validateOptions({ name: options.name, isGlobal: options.isGlobal }, EXTRA_RULES, 'LockModule');
-    return super.forRoot(options);
+    return addFeatures(super.forRoot(options), options.name);
   }
 
   /**
@@ -123,6 +150,6 @@ export class LockModule extends ConfigurableModuleClass {
    */
   static override forRootAsync(options: typeof ASYNC_OPTIONS_TYPE): DynamicModule {
     validateAsyncOptions(options, EXTRA_RULES, 'LockModule');
-    return super.forRootAsync(options);
+    return addFeatures(super.forRootAsync(options), options.name);
   }
 }

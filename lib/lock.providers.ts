@@ -1,5 +1,4 @@
 import type { Provider } from '@nestjs/common';
-import { ModulesContainer } from '@nestjs/core';
 import { MemoryBackend } from './backends/memory/memory.backend.js';
 import type { LockManagerOptions } from './core/api/lock-options.interface.js';
 import { MANAGER_OPTION_RULES } from './core/api/options.js';
@@ -11,8 +10,6 @@ import { provideOnce } from './interop/provide-once.util.js';
 import type { LockModuleExtras, LockModuleOptions } from './lock-module-options.interface.js';
 import { LOCK_MODULE_NAME, LOCK_MODULE_OPTIONS } from './lock.constants.js';
 import { LockService } from './lock.service.js';
-import { assertFactoryOptions } from './module-options.util.js';
-import { JobScheduler } from './scheduling/job-scheduler.js';
 import {
   BOOLEAN_RULE,
   FUNCTION_RULE,
@@ -20,6 +17,7 @@ import {
   type OptionRules,
   validateOptions,
 } from './utils/validate-options.js';
+import { assertFactoryOptions } from './validate-async-options.util.js';
 
 /** The rules of the options that Nest needs before it calls an options factory. */
 export const EXTRA_RULES: OptionRules<LockModuleExtras> = { name: MODULE_NAME_RULE, isGlobal: BOOLEAN_RULE };
@@ -32,7 +30,7 @@ const OPTION_RULES: OptionRules<LockModuleOptions> = {
   errorResponseFactory: FUNCTION_RULE,
 };
 
-/** Creates the providers of the LockModule with this name: the name itself, the LockService and JobScheduler. */
+/** Creates the providers of the LockModule with this name: the name itself and the LockService. */
 export function createLockProviders(name: string): Provider[] {
   return [
     { provide: LOCK_MODULE_NAME, useValue: name },
@@ -41,7 +39,6 @@ export function createLockProviders(name: string): Provider[] {
       inject: [LOCK_MODULE_OPTIONS],
       useFactory: (options: LockModuleOptions) => new LockService(createManagerOptions(options, name)),
     }),
-    { provide: JobScheduler, inject: [ModulesContainer], useFactory: JobScheduler.of },
   ];
 }
 

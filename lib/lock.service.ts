@@ -1,15 +1,9 @@
 import 'reflect-metadata';
-import { Injectable, Logger, SetMetadata } from '@nestjs/common';
+import { Injectable, SetMetadata } from '@nestjs/common';
 import { INTERNALS } from './core/api/internals.js';
-import { setAfterCommitLogger } from './core/handles/transaction-context.js';
 import { LockManager } from './core/lock-manager.js';
-import { jobOperations } from './diagnostics/reports/job-operations.js';
-import { ProcessReporter } from './diagnostics/reports/process-reporter.js';
 import { LOCK_SERVICE_METADATA } from './lock.constants.js';
-
-const logger = new Logger('LockService');
-
-setAfterCommitLogger(logger);
+import { LossLogger } from './loss-logger.js';
 
 /**
  * Acquires, inspects and releases locks. LockModule provides it:
@@ -31,22 +25,9 @@ setAfterCommitLogger(logger);
 @Injectable()
 export class LockService extends LockManager {
   /** @internal */
-  readonly reporter = new ProcessReporter({
-    ...this[INTERNALS],
-    isJobOperation: (operation) => jobOperations.has(operation),
-    warn: (text) => logger.warn(text),
-  }).start();
-
-  /**
-   * Waits for the running calls and sends the last report, so that the application can close a client that the backend
-   * uses.
-   *
-   * @internal
-   */
-  async prepareClose(): Promise<void> {
-    await this[INTERNALS].waitForRunningCalls();
-    this.reporter.sendLastReport();
-    await this[INTERNALS].waitForWrites();
+  constructor(...args: ConstructorParameters<typeof LockManager>) {
+    super(...args);
+    this[INTERNALS].addObserver(new LossLogger(this.backend.leaseOption));
   }
 }
 
@@ -66,5 +47,5 @@ export function isLockServiceOfAnotherCopy(token: unknown): boolean {
  * @internal
  */
 export function isMock(service: Partial<LockManager>): boolean {
-  return typeof service[INTERNALS]?.runtime?.stage !== 'string';
+  return typeof service[INTERNALS]?.taskRuntime?.hasClosed !== 'boolean';
 }

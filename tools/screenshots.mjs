@@ -8,7 +8,7 @@ import { chromium } from 'playwright-core';
 import { requireProgram } from './requirements.mjs';
 
 const ROOT = join(import.meta.dirname, '..');
-const PUBLIC = join(ROOT, 'lib/dashboard/public');
+const PUBLIC = join(ROOT, 'lib/features/dashboard/public');
 const [folder] = process.argv.slice(2);
 if (folder === undefined) throw new Error('Name the folder for the screenshots: node tools/screenshots.mjs FOLDER');
 

@@ -1,8 +1,7 @@
 import { wrapBackendError } from '../errors/lock-backend.error.js';
 import { LockConfigError } from '../errors/lock-config.error.js';
-import { isFencedError } from '../errors/lock-lost.error.js';
 import { LockNotAcquiredError } from '../errors/lock-not-acquired.error.js';
-import { markThrownByBody, wasThrownByBody } from '../errors/lock.error.js';
+import { markThrownByBody } from '../errors/lock.error.js';
 import { quote } from '../errors/messages.js';
 import { type Clock, type Random, systemClock, systemRandom } from '../utils/clock.js';
 import { TransientMap } from '../utils/transient-map.js';
@@ -18,6 +17,7 @@ import { INTERNALS } from './api/internals.js';
 import { normalizeKeys, INTERNAL_KEY_PREFIX } from './api/keys.js';
 import type { EventOrigin, LockListener } from './api/lock-event.interface.js';
 import { type LockInfo, toLockInfo } from './api/lock-info.js';
+import type { LockManagerInternals } from './api/lock-manager-internals.interface.js';
 import type {
   AcquireOptions,
   LeaderOptions,
@@ -32,7 +32,7 @@ import {
   resolveLockRequest,
   resolveManagerOptions,
 } from './api/options.js';
-import { parseProcessInfo, type ProcessInfo } from './api/process-info.js';
+import { parseProcessInfo } from './api/process-info.js';
 import type {
   ExtendReservationOptions,
   Reservation,
@@ -45,16 +45,18 @@ import type {
   ReserveResult,
 } from './api/reservation.interface.js';
 import { getClaimName, type LockBackend } from './contract/lock-backend.interface.js';
+import { createInternals } from './create-internals.js';
 import { acquireInOrder } from './handles/acquire-in-order.js';
 import { confirmHeld } from './handles/confirm-held.js';
 import { LockContext, lockContextStorage } from './handles/lock-context.js';
 import type { LockHandle } from './handles/lock-handle.js';
 import { assertCanReenter, reenter } from './handles/reentrancy.js';
-import { createClosedError, Lifecycle, type ShutdownListener } from './queue/lifecycle.js';
+import { createClosedError, Lifecycle } from './queue/lifecycle.js';
 import { LocalQueue } from './queue/local-queue.js';
 import { type RequestAdapter, ReservationRunner } from './reservations/reservation-runner.js';
 import { Reservations } from './reservations/reservations.js';
 import { runAsLeader } from './run-as-leader.js';
+import { runInTransaction } from './run-in-transaction.js';
 import { Runtime } from './runtime/runtime.js';
 import { acquireChannel, holdChannel, type LockTrace, traceCall } from './runtime/tracing.js';
 
@@ -65,41 +67,6 @@ const LIST_OPTION_RULES: OptionRules<NonNullable<Parameters<LockManager['list']>
 const FORCE_RELEASE_RULES: OptionRules<Parameters<LockManager['forceRelease']>[1]> = {
   claim: requireOption(['the name of a claim, as inspect(key) returns it', isNonEmptyString]),
 };
-
-/**
- * The fields and methods of a lock manager that jobs, diagnostics and integrations use.
- *
- * @internal
- */
-export interface LockManagerInternals {
-  readonly runtime: Runtime;
-  /** The local queue of each key that callers of this lock manager hold or wait for. */
-  readonly queues: Pick<TransientMap<string, LocalQueue>, 'size' | 'get' | 'values'>;
-  /** The description of this process, or undefined with the option `diagnostics: false`. */
-  readonly process: ProcessInfo | undefined;
-  /** Works like `run`, for a key that starts with `INTERNAL_KEY_PREFIX`. The caller must make sure that it is valid. */
-  runInternal<T>(key: string, options: RunOptions, body: Body<T>): Promise<T>;
-  /** Makes a shutdown wait as it does for a call of `run`, and keep granting locks, until `done` is called. */
-  addPendingCall(): { done(): void };
-  /**
-   * Works like `LockManager.drain`. The arguments have no effect if the drain has already begun.
-   *
-   * @param otherWork Something else to wait for, such as the responses to all open requests.
-   * @param acceptMs How long the server may still accept requests, in milliseconds. `drainMs` starts after this time.
-   * Default: 0.
-   */
-  drain(otherWork?: Promise<unknown>, acceptMs?: number): Promise<void>;
-  /** Drains, and then waits for the calls that have begun meanwhile, until `drainMs` is over. */
-  waitForRunningCalls(): Promise<void>;
-  /**
-   * Waits for `Runtime.pendingWrites`, for a part of the time that the close has for its cleanup. The application may
-   * then close a client that it has lent to the backend.
-   */
-  waitForWrites(): Promise<void>;
-  setShutdownListener(listener: ShutdownListener): void;
-  /** Resolves when some caller has closed the lock manager. */
-  waitUntilClosed(): Promise<void>;
-}
 
 /**
  * Acquires, renews and releases locks on one backend. It works without Nest. In a Nest application, inject
@@ -136,20 +103,12 @@ export class LockManager {
     this.reservationRunner = new ReservationRunner(this.runtime, this.lifecycle, this.options.transactions, {
       resolveOptions: (runOptions) => this.resolveRunOptions(runOptions),
       acquire: (keys, request, adapt) => this.acquireAll(keys, request, adapt),
-      run: (keys, request, body, acquire) => this.runWithRequest(keys, request, body, acquire),
+      acquireAndRun: (keys, request, body, acquire) => this.acquireAndRun(keys, request, body, acquire),
     });
-    const processInfo = parseProcessInfo(this.defaultAcquireRequest.process);
     this[INTERNALS] = {
-      runtime: this.runtime,
-      queues: this.queues,
-      process: processInfo,
-      addPendingCall: () => this.lifecycle.calls.add(),
-      drain: (otherWork, acceptMs) => this.lifecycle.drain(otherWork, acceptMs),
-      waitForRunningCalls: () => this.lifecycle.waitForRunningCalls(),
-      waitForWrites: () => this.lifecycle.waitForWrites(),
-      setShutdownListener: (listener) => this.lifecycle.setListener(listener),
-      waitUntilClosed: () => this.lifecycle.lifetime.wait(),
-      runInternal: (key, runOptions, body) => this.runWithKeys(key, () => [key], runOptions, body),
+      ...createInternals(this.runtime, this.lifecycle, this.queues),
+      process: parseProcessInfo(this.defaultAcquireRequest.process),
+      run: async (key, runOptions, body) => this.acquireAndRun([key], this.resolveRunOptions(runOptions), body),
     };
   }
 
@@ -231,7 +190,13 @@ export class LockManager {
   run<T>(keys: LockKeys, optionsOrBody: RunOptions | Body<T> | undefined, maybeBody?: Body<T>): Promise<T> {
     const body = typeof optionsOrBody === 'function' ? optionsOrBody : maybeBody;
     const options = typeof optionsOrBody === 'function' || optionsOrBody === undefined ? NO_OPTIONS : optionsOrBody;
-    return this.runWithKeys(keys, normalizeKeys, options, body);
+    try {
+      if (typeof body !== 'function') throw new LockConfigError('run(key, options, body): body must be a function');
+      const request = this.resolveRunOptions(options);
+      return this.acquireAndRun(normalizeKeys(keys), request, body);
+    } catch (error) {
+      return Promise.reject(error);
+    }
   }
 
   /**
@@ -451,45 +416,9 @@ export class LockManager {
     return this.lifecycle.close();
   }
 
-  /** Implements `run`. It calls `normalize` itself, so that an invalid key rejects instead of throwing. */
-  private runWithKeys<Keys, T>(
-    keys: Keys,
-    normalize: (keys: Keys) => readonly string[],
-    options: RunOptions,
-    body: Body<T> | undefined,
-  ): Promise<T> {
-    try {
-      if (typeof body !== 'function') throw new LockConfigError('run(key, options, body): body must be a function');
-      const request = this.runRequestCache.get(options) ?? this.resolveRunOptions(options);
-      return this.runWithRequest(normalize(keys), request, body);
-    } catch (error) {
-      return Promise.reject(error);
-    }
-  }
-
-  /** @param acquire Replaces the usual way to acquire the keys. */
-  private async runWithRequest<T>(
-    normalizedKeys: readonly string[],
-    request: LockRequest,
-    body: Body<T>,
-    acquire?: () => Promise<LockHandle>,
-  ): Promise<T> {
-    const { lifecycle } = this;
-    // A shutdown waits for this call. Exception: with `waitMs: Infinity`, the shutdown waits only if the call already
-    // has its lock.
-    let pendingCall = request.waitMs === Infinity ? undefined : lifecycle.calls.add();
-    try {
-      const lock = this.activate(await this.acquireWithTracing(normalizedKeys, request, acquire), request);
-      pendingCall ??= lifecycle.calls.add();
-      if (!holdChannel.hasSubscribers) return await this.runAndRelease(lock, request, body);
-      const trace = this.createTrace(normalizedKeys, request, lock);
-      return await traceCall(holdChannel, trace, () => this.runAndRelease(lock, request, body));
-    } finally {
-      pendingCall?.done();
-    }
-  }
-
   private resolveRunOptions(options: RunOptions): LockRequest {
+    const cached = this.runRequestCache.get(options);
+    if (cached !== undefined) return cached;
     const request = resolveLockRequest(options, this.options, true);
     if (request.transaction && this.options.transactions === undefined) {
       throw new LockConfigError(
@@ -501,45 +430,62 @@ export class LockManager {
     return request;
   }
 
-  private async runAndRelease<T>(lock: LockHandle, request: LockRequest, body: Body<T>): Promise<T> {
-    const { backend } = this.runtime;
-    while (lock.checkRemainingMs() === 0) await confirmHeld(this.runtime, lock, request);
+  /**
+   * The first half of `run`. The second half is `runAndRelease`.
+   *
+   * @param acquire Replaces the usual way to acquire the keys.
+   */
+  private async acquireAndRun<T>(
+    keys: readonly string[],
+    request: LockRequest,
+    body: Body<T>,
+    acquire?: () => Promise<LockHandle>,
+  ): Promise<T> {
+    const { lifecycle, runtime } = this;
     const { transactions } = this.options;
-    const { minHoldMs, transaction } = request;
-    // For a nested call, only the `minHoldMs` of the outer call applies.
-    if (minHoldMs > 0 && !lock.isReentered) lock.setMinHold(minHoldMs);
-    let work = body;
-    let isOpeningTransaction = false;
-    if (transaction && transactions !== undefined) {
-      isOpeningTransaction = true;
-      const startBody = async (): Promise<T> => {
-        isOpeningTransaction = false;
-        return body(lock);
-      };
-      work = () =>
-        transactions.run(lock, startBody, transaction === true ? {} : transaction, request.reentrant === true);
-    }
-    const context = new LockContext(backend, lock, lockContextStorage.getStore());
-    let result: T;
-    let failure: unknown;
-    const runningBody = this.lifecycle.runningBodies.add();
+    // A shutdown waits for this call. Exception: with `waitMs: Infinity`, the shutdown waits only if the call already
+    // has its lock.
+    let pendingCall = request.waitMs === Infinity ? undefined : lifecycle.calls.add();
     try {
-      result = await lockContextStorage.run(context, invokeEagerly<T>, work, lock);
+      const lock = this.activate(await this.acquireWithTracing(keys, request, acquire), request);
+      pendingCall ??= lifecycle.calls.add();
+      const run = (): Promise<T> =>
+        request.transaction && transactions !== undefined
+          ? runInTransaction(runtime, transactions, { lock, request, body }, (work) =>
+              this.runAndRelease(lock, request, work),
+            )
+          : this.runAndRelease(lock, request, body);
+      try {
+        if (!holdChannel.hasSubscribers) return await run();
+        return await traceCall(holdChannel, this.createTrace(keys, request, lock), run);
+      } catch (error) {
+        runtime.notify((observer) => observer.onRunRejected?.(error, lock.loss !== undefined));
+        throw error;
+      }
+    } finally {
+      pendingCall?.done();
+    }
+  }
+
+  /** Confirms the lock, runs the body, releases the lock, and reports a loss. */
+  private async runAndRelease<T>(lock: LockHandle, request: LockRequest, body: Body<T>): Promise<T> {
+    while (lock.checkRemainingMs() === 0) await confirmHeld(this.runtime, lock, request);
+    // For a nested call, only the `minHoldMs` of the outer call applies.
+    if (request.minHoldMs > 0 && !lock.isReentered) lock.setMinHold(request.minHoldMs);
+    const context = new LockContext(this.backend, lock, lockContextStorage.getStore());
+    const runningBody = this.lifecycle.runningBodies.add();
+    let result: T;
+    try {
+      result = await lockContextStorage.run(context, invokeEagerly<T>, body, lock);
     } catch (error) {
-      // The errors of the application do not count as failed calls. Of nested calls, only the innermost one counts.
-      if (isOpeningTransaction || (isFencedError(error) && !wasThrownByBody(error))) failure = error;
       markThrownByBody(error);
       throw error;
     } finally {
       runningBody.done();
       await lock.releaseWithin(request.backendTimeoutMs);
-      // A lost lock counts as a loss instead. The release may be the first to show the loss.
-      if (failure !== undefined && lock.loss === undefined) this.runtime.recordFailedCall(failure);
       context.clear();
-      if (transaction) await context.runDeferredTask();
     }
-    // A transaction checks the lock before its commit, so a loss after that check does not fail the call.
-    if (lock.loss !== undefined && request.onLost === 'throw' && !transaction) throw lock.loss;
+    if (lock.loss !== undefined && request.onLost === 'throw') throw lock.loss;
     return result;
   }
 
@@ -594,7 +540,7 @@ export class LockManager {
     if (keys.length === 1) return this.acquireOne(context, keys[0]!, adapt(keys[0]!, request));
     return acquireInOrder(runtime, this.lifecycle, keys, request, async (key, keyRequest) => {
       const lock = await this.acquireOne(context, key, adapt(key, keyRequest));
-      // Add the lock to the context, so that diagnostics show it as held while the call waits for the next key.
+      // Add the lock to the context, so that `LocalState` shows it as held while the call waits for the next key.
       context = new LockContext(runtime.backend, lock, context);
       return lock;
     });

@@ -66,10 +66,9 @@ export async function runAsLeader(
       }
       if (typeof result === 'object') {
         const { error } = result;
-        const at = runtime.clock.now();
-        const failure = { key, operation: options.operation, error, ledMs: at - termStartedAt, at };
+        const failure = { key, operation: options.operation, error, ledMs: runtime.clock.now() - termStartedAt };
         // Work that is told to stop often ends with an error, such as that of a closed connection.
-        if (!stop.signal.aborted) runtime.recordLeaderFailure(failure);
+        if (!stop.signal.aborted) runtime.notify((observer) => observer.onLeaderFailed?.(failure));
         throw error;
       }
       if (result === 'completed' || stop.signal.aborted) return;

@@ -101,6 +101,7 @@ export function Locked(key: unknown, options: LockedOptions<OnBusy, LockSignal> 
       name,
       operation,
       method: wrapper,
+      locksMethod: true,
       originalMethod: method,
       service,
       transaction,

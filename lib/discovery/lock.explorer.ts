@@ -1,75 +1,53 @@
-import { Logger, type OnApplicationBootstrap, type OnModuleDestroy, type OnModuleInit } from '@nestjs/common';
+import { Logger, type OnModuleDestroy, type OnModuleInit } from '@nestjs/common';
 import type { DiscoveryService, ModulesContainer } from '@nestjs/core';
+import { getLockModules } from '../get-lock-modules.util.js';
 import { getEagerModules, getStaticInstances, isTransient } from '../interop/nest-core.adapter.js';
 import { getDecoratedMethods, getInstanceWrappers } from '../interop/providers.util.js';
-import { ScheduleAdapter } from '../interop/schedule.adapter.js';
 import { type Method, unwrapMethod, walkPrototypeChain } from '../interop/wrap-method.util.js';
 import { hasLockService } from '../invocation/inject-lock-service.util.js';
-import { getLockDeclarations, type LockDeclaration } from '../invocation/locked-metadata.util.js';
-import { getLockModules, runsBackgroundTasks } from '../lock-modules.util.js';
+import { type DecoratorUsage, getLockDeclarations, type LockDeclaration } from '../invocation/locked-metadata.util.js';
 import type { LockService } from '../lock.service.js';
-import { JobScheduler } from '../scheduling/job-scheduler.js';
-import { setExploredClasses, warnNeverRuns } from '../scheduling/watch-instances.js';
-import { detachEmittedListeners, detachEventHandlers } from './detach-listeners.js';
-import { type DecoratorUsage, getEffectiveUsages, validateLocks } from './validate-locks.js';
+import { detachEventHandlers } from './detach-event-handlers.js';
+import { validateLocks } from './validate-locks.js';
 
 /** The key that is inspected at startup to check whether a backend responds. No caller locks it. */
 const STARTUP_KEY = 'nestjs-locked.startup';
-/** How long the bootstrap hooks may delay the leader elections before a warning is logged. */
-const BOOTSTRAP_WARNING_MS = 30_000;
 
 /**
- * Finds the locked methods, jobs and leaders of an application, validates them, and starts the jobs and leaders. Nest
- * calls the startup hooks of this class last. So the validation precedes every `onApplicationBootstrap` hook of the
- * application, and a leader starts after all of them.
+ * Finds the lock decorators of an application, and validates them. Nest calls the startup hook of this class last, but
+ * before every `onApplicationBootstrap` hook of the application.
  */
-export class LockExplorer implements OnModuleInit, OnApplicationBootstrap, OnModuleDestroy {
+export class LockExplorer implements OnModuleInit, OnModuleDestroy {
   private readonly logger = new Logger('LockModule');
-  private usages: readonly DecoratorUsage[] = [];
+  private readonly listeners: ((usages: readonly DecoratorUsage[]) => void)[] = [];
   private isClosing = false;
-  private bootstrapTimer: NodeJS.Timeout | undefined;
 
   constructor(
     private readonly modules: ModulesContainer,
     private readonly discovery: DiscoveryService,
   ) {}
 
+  /** Calls `listener` with the lock decorators of the application, when they have passed the validation. */
+  onValidated(listener: (usages: readonly DecoratorUsage[]) => void): void {
+    this.listeners.push(listener);
+  }
+
   onModuleInit(): void {
-    this.usages = this.explore();
-    validateLocks(this.modules, this.usages);
-    ScheduleAdapter.watchRegistries(this.modules);
+    const usages = this.explore();
+    validateLocks(this.modules, usages);
     detachEventHandlers(this.modules);
-    if (getLockModules(this.modules).some(({ options }) => options.transactions !== undefined))
-      detachEmittedListeners(this.modules);
-    this.warnAboutClassesWithoutInstance();
-    setExploredClasses(this.modules, new Set(this.usages.map(({ type }) => type)));
-    this.warnIfElectionsAreDelayed();
+    for (const listener of this.listeners) listener(usages);
     for (const { name, service } of getLockModules(this.modules))
       if (service !== undefined) void this.checkBackend(name, service);
   }
 
-  /** Starts the jobs first, because a job can fail the startup, and a failed application must not keep a leader. */
-  onApplicationBootstrap(): void {
-    clearTimeout(this.bootstrapTimer);
-    const usages = getEffectiveUsages(this.usages);
-    const jobs = usages.filter(({ declaration }) => declaration.isOnOneInstance);
-    for (const { declaration, instance } of jobs) declaration.start?.(instance, this.modules);
-    const names = jobs.flatMap(({ declaration, instance }) => declaration.getKey?.(instance) ?? []);
-    JobScheduler.of(this.modules).start(new Set(names));
-    if (!runsBackgroundTasks(this.modules)) return;
-    for (const { declaration, instance } of usages)
-      if (declaration.kind === 'leader') declaration.start?.(instance, this.modules);
-  }
-
   onModuleDestroy(): void {
     this.isClosing = true;
-    JobScheduler.of(this.modules).beginShutdown();
-    clearTimeout(this.bootstrapTimer);
   }
 
   /**
    * Returns the lock decorators of all controllers, providers, enhancers and middleware. It omits a lazy module even if
-   * a hook has already loaded it, because Nest calls none of its hooks, and `@nestjs/schedule` may miss its jobs.
+   * a hook has already loaded it, because Nest calls none of its hooks.
    */
   private explore(): DecoratorUsage[] {
     const modules = getEagerModules(this.modules);
@@ -99,7 +77,7 @@ export class LockExplorer implements OnModuleInit, OnApplicationBootstrap, OnMod
     if (prototype === null) return [];
     const prototypes = walkPrototypeChain(prototype);
     const owners = new Map<LockDeclaration, object>();
-    // The declarations of a class include its leader, its jobs, and methods that are overridden or named by a symbol.
+    // The declarations of a class include its class decorators, and methods that are overridden or named by a symbol.
     for (const owner of prototypes)
       for (const declaration of getLockDeclarations(owner)) owners.set(declaration, owner);
     // A locked method that a mixin has copied from another class has its declarations only on itself.
@@ -115,29 +93,6 @@ export class LockExplorer implements OnModuleInit, OnApplicationBootstrap, OnMod
       const overriddenIn = implementedIn === owner ? undefined : implementedIn;
       return { declaration, module, type: prototype.constructor, instance, overriddenIn };
     });
-  }
-
-  private warnAboutClassesWithoutInstance(): void {
-    const types = new Set(this.usages.map(({ type }) => type));
-    for (const { type, instance } of this.usages) if (instance !== undefined) types.delete(type);
-    for (const type of types)
-      warnNeverRuns(
-        type,
-        'its class is request-scoped, depends on a request-scoped provider, or is transient and not injected into a ' +
-          'singleton. Make it a singleton, and get request-scoped providers with ModuleRef.resolve().',
-      );
-  }
-
-  /** Logs a warning later, unless `onApplicationBootstrap` or `onModuleDestroy` has been called by then. */
-  private warnIfElectionsAreDelayed(): void {
-    const leaders = this.usages.filter(({ declaration, instance }) => declaration.kind === 'leader' && instance);
-    if (leaders.length === 0 || !runsBackgroundTasks(this.modules)) return;
-    const names = [...new Set(leaders.map(({ type }) => type.name))].join(', ');
-    const message =
-      `The leader election of ${names} has not started after ${BOOTSTRAP_WARNING_MS / 1_000} s, because an ` +
-      'onApplicationBootstrap hook has not completed. Elections start after all of these hooks, so a hook must not ' +
-      'wait for a leader or run forever. Start such work without awaiting it.';
-    this.bootstrapTimer = setTimeout(() => this.logger.warn(message), BOOTSTRAP_WARNING_MS).unref();
   }
 
   /**

@@ -14,8 +14,8 @@ import { LockConfigError } from '../errors/lock-config.error.js';
 import type { LockErrorResponse } from '../errors/lock-error-response.interface.js';
 import type { LockNotAcquiredError } from '../errors/lock-not-acquired.error.js';
 import { isLockError, type LockError, type LockErrorCode, wasThrownByBody } from '../errors/lock.error.js';
+import { getLockModules } from '../get-lock-modules.util.js';
 import { catchesError, getGlobalFilters } from '../interop/nest-core.adapter.js';
-import { getLockModules } from '../lock-modules.util.js';
 
 /** The `HttpStatus` enum of Nest 10 does not have this status. */
 const HTTP_STATUS_LOCKED = 423;

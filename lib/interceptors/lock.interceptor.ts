@@ -103,7 +103,7 @@ export function LockInterceptor(
   const getLockService = injectLockService(prototype, service, operation);
   addLockDeclaration(
     prototype,
-    { kind: 'interceptor', name: method.name, operation, method, service, transaction, configError },
+    { name: method.name, operation, method, locksMethod: true, isInterceptor: true, service, transaction, configError },
     { key, options, service },
   );
   return mixin(KeyedLockInterceptor);

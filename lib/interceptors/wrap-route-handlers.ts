@@ -129,7 +129,7 @@ function getTracker(handler: object): HandlerTracker | undefined {
 function isLockInterceptor(interceptor: object | undefined): boolean {
   const start = (typeof interceptor === 'function' ? interceptor.prototype : interceptor) as object | undefined;
   return walkPrototypeChain(start ?? null).some((prototype) =>
-    getLockDeclarations(prototype).some(({ kind }) => kind === 'interceptor'),
+    getLockDeclarations(prototype).some(({ isInterceptor }) => isInterceptor),
   );
 }
 

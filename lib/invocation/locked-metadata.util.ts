@@ -1,5 +1,4 @@
 import 'reflect-metadata';
-import type { ModulesContainer } from '@nestjs/core';
 import type { LockConfigError } from '../errors/lock-config.error.js';
 import type { LockedOptions, LockSignal, OnBusy } from './locked-options.interface.js';
 
@@ -30,14 +29,16 @@ export function getLockedMetadata(method: object): readonly LockedMetadata[] {
  * @internal
  */
 export interface LockDeclaration {
-  /** Whether the declaration belongs to a job, a leader or a LockInterceptor. It is undefined for `@Locked`. */
-  readonly kind?: 'job' | 'leader' | 'interceptor';
-  /** The name of the decorated method. For a leader, it is `'onLeadershipAcquired'`. */
+  /** The name of the decorated method, or of the method that a class decorator calls. */
   readonly name: string | symbol;
   /** The names of the class and the method, such as `'Orders.ship'`. */
   readonly operation: string;
-  /** The wrapper that acquires the lock. A decorator above the lock decorator may have wrapped it again. */
-  readonly method: object;
+  /** The function that the decorator has left in the class, which others may wrap again. A class decorator has none. */
+  readonly method?: object;
+  /** Whether each call of `method` acquires the lock. Otherwise, the package calls the method, or its override. */
+  readonly locksMethod: boolean;
+  /** Whether the method is that of a LockInterceptor. */
+  readonly isInterceptor?: boolean;
   /** The method as it was before the lock decorator wrapped it. */
   readonly originalMethod?: unknown;
   /** The name of the LockModule whose locks the method uses. */
@@ -48,34 +49,53 @@ export interface LockDeclaration {
   readonly fixedKeys?: readonly string[];
   /** Whether a `@Locked` has the option `reentrant: true`. */
   readonly isReentrant?: boolean;
-  /** Returns the key of a job or a leader for an instance. It throws LockConfigError if the key is invalid. */
-  readonly getKey?: (instance: object) => string;
-  /** Returns whether the method is a job without a key. In that case, the job is named after its class and method. */
-  readonly isNamedByClass?: () => boolean;
-  /** Whether the decorator is `@OnOneInstance`, which reads each job's scheduled run times from `@nestjs/schedule`. */
-  readonly isOnOneInstance?: boolean;
   /** The error for an invalid key or option, or undefined if all are valid. */
   readonly configError: LockConfigError | undefined;
-  /** Called when Nest injects the properties of an instance, and so before any lifecycle hook. It must not throw. */
-  readonly prepare?: (instance: object, modules: ModulesContainer) => void;
-  /** Starts the job or the leader election for an instance. Further calls for the same instance do nothing. */
-  readonly start?: (instance: object, modules: ModulesContainer) => void;
+  /** Makes the checks of a feature. A function that several declarations share is called once. */
+  readonly validate?: (usages: readonly DecoratorUsage[]) => StartupProblems;
 }
 
 /**
- * Records a lock decorator in the metadata of its class.
+ * One lock decorator of a provider or controller. A method with two lock decorators has two usages.
  *
- * @param metadata If given, it is stored on the method, where `getLockedMetadata` finds it. The declaration of
- * such a method or of a job is stored on the method too, so that LockExplorer finds it if a mixin copies the method to
- * another class.
+ * @internal
+ */
+export interface DecoratorUsage<Declaration = LockDeclaration> {
+  readonly declaration: Declaration;
+  /** The name of the module that contains the provider or controller. */
+  readonly module: string;
+  /** The class of the provider or controller. */
+  readonly type: Function;
+  /** The instance, or undefined if Nest creates none at startup, as for a request-scoped class. */
+  readonly instance: object | undefined;
+  /** The instance or prototype that overrides the decorated method, or undefined if the method is not overridden. */
+  readonly overriddenIn: object | undefined;
+  readonly isTransient?: boolean;
+}
+
+/**
+ * The messages of a validation. An error fails the startup, and a warning is logged.
+ *
+ * @internal
+ */
+export interface StartupProblems {
+  readonly errors: readonly string[];
+  readonly warnings: readonly string[];
+}
+
+/**
+ * Records a lock decorator in the metadata of its class. It is stored on its method too, so that LockExplorer finds it
+ * if a mixin copies the method to another class.
+ *
+ * @param metadata If given, it is stored on the method, where `getLockedMetadata` finds it.
  * @internal
  */
 export function addLockDeclaration(prototype: object, declaration: LockDeclaration, metadata?: LockedMetadata): void {
   const { method } = declaration;
   Reflect.defineMetadata(DECLARATIONS_METADATA, [...getLockDeclarations(prototype), declaration], prototype);
-  if (metadata !== undefined) Reflect.defineMetadata(LOCKED_METADATA, [...getLockedMetadata(method), metadata], method);
-  else if (declaration.kind !== 'job') return;
+  if (method === undefined) return;
   Reflect.defineMetadata(DECLARATIONS_METADATA, [...getLockDeclarations(method), declaration], method);
+  if (metadata !== undefined) Reflect.defineMetadata(LOCKED_METADATA, [...getLockedMetadata(method), metadata], method);
 }
 
 /**

@@ -8,7 +8,7 @@ import { DEFAULT_MODULE_NAME } from '../lock.constants.js';
 import { MODULE_NAME_RULE, type OptionRules, validateOptions } from '../utils/validate-options.js';
 import type { ClientConnection } from './client-connection.js';
 import type { LockedOptions, LockSignal, OnBusy } from './locked-options.interface.js';
-import type { LockedCall } from './run-locked.js';
+import type { LockedCall } from './run-unless-busy.js';
 
 /** A function that computes the key or the signal from the arguments of a call. */
 type ResolverFunction = (this: unknown, ...args: unknown[]) => unknown;

@@ -4,7 +4,7 @@ import { LockConfigError } from '../errors/lock-config.error.js';
 import { onAbort } from '../utils/abort.js';
 import type { ClientConnection } from './client-connection.js';
 import { type Invocation, resolveInvocation } from './resolve-invocation.js';
-import { type LockedCall, runLocked } from './run-locked.js';
+import { type LockedCall, runUnlessBusy } from './run-unless-busy.js';
 import { StreamScope } from './stream-scope.js';
 import { isAsyncIterable, isObservablePrototype, isRealObservable, isStream, wrapStream } from './wrap-stream.js';
 
@@ -51,7 +51,7 @@ export function runAsPromise(
     };
     const released = waitController
       ? runWithAbortableWait(call, runBody, waitController, invocation.client)
-      : runLocked(call, runBody);
+      : runUnlessBusy(call, runBody);
     // If the promise has already resolved with a stream, `resolve` and `reject` have no effect, and the stream reports
     // any error.
     released.then(resolve, reject);
@@ -69,7 +69,7 @@ async function runWithAbortableWait(
   const abort = (reason: unknown): void => waitController.abort(reason);
   const listenerRemovers = [client?.onDisconnect(abort), options.signal && onAbort(options.signal, abort)];
   try {
-    return await runLocked({ ...call, options: { ...options, signal: waitController.signal } }, callback);
+    return await runUnlessBusy({ ...call, options: { ...options, signal: waitController.signal } }, callback);
   } finally {
     for (const removeListener of listenerRemovers) removeListener?.();
   }

@@ -2,7 +2,7 @@ import { Server } from 'node:net';
 import type { BeforeApplicationShutdown, OnApplicationBootstrap, OnApplicationShutdown } from '@nestjs/common';
 import type { HttpAdapterHost, ModulesContainer } from '@nestjs/core';
 import { INTERNALS } from '../core/api/internals.js';
-import { getLockModules, getLockServices } from '../lock-modules.util.js';
+import { getLockModules, getLockServices } from '../get-lock-modules.util.js';
 import { type DrainOptions, HttpDrainer } from './http-drainer.js';
 
 /**

@@ -1,6 +1,7 @@
 import type { OnApplicationShutdown } from '@nestjs/common';
 import type { ModulesContainer } from '@nestjs/core';
-import { getLockServices } from '../lock-modules.util.js';
+import { INTERNALS } from '../core/api/internals.js';
+import { getLockServices } from '../get-lock-modules.util.js';
 
 /**
  * Waits for the running calls of all lock services, before the `onApplicationShutdown` hooks of other modules close the
@@ -10,6 +11,6 @@ export class RunningCallsService implements OnApplicationShutdown {
   constructor(private readonly modules: ModulesContainer) {}
 
   async onApplicationShutdown(): Promise<void> {
-    await Promise.all(getLockServices(this.modules).map((service) => service.prepareClose()));
+    await Promise.all(getLockServices(this.modules).map((service) => service[INTERNALS].prepareClose()));
   }
 }

@@ -12,7 +12,6 @@ import type {
   ReserveOptions,
   ReserveResult,
 } from '../core/api/reservation.interface.js';
-import { noopTransactions } from '../core/handles/transaction-context.js';
 import { LockManager } from '../core/lock-manager.js';
 import {
   isList,
@@ -22,6 +21,7 @@ import {
 } from '../core/reservations/reservation-options.js';
 import { ReservationSnapshot } from '../core/reservations/reservation-snapshot.js';
 import { LockConfigError } from '../errors/lock-config.error.js';
+import { noopTransactions } from '../features/transactions/noop-transactions.js';
 import { LockService } from '../lock.service.js';
 import { systemClock } from '../utils/clock.js';
 

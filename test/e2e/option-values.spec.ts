@@ -31,9 +31,9 @@ import {
   fromTypeOrm,
 } from 'nestjs-locked/transactions';
 import { ZooKeeperBackend, type ZooKeeperBackendOptions } from 'nestjs-locked/zookeeper';
-import { NestLocksStore } from '../../lib/integrations/nestjs-locks/index.js';
-import { observeLocks } from '../../lib/integrations/opentelemetry/index.js';
-import { LockHealthIndicator } from '../../lib/integrations/terminus/index.js';
+import { NestLocksStore } from '../../lib/features/integrations/nestjs-locks/index.js';
+import { observeLocks } from '../../lib/features/integrations/opentelemetry/index.js';
+import { LockHealthIndicator } from '../../lib/features/integrations/terminus/index.js';
 import { describeBackendConformance } from '../../lib/testing/conformance/index.js';
 
 const SECRET = 'swordfish';

@@ -14,7 +14,7 @@ import { ModuleRef, REQUEST } from '@nestjs/core';
 import { Cron, ScheduleModule, SchedulerRegistry } from '@nestjs/schedule';
 import { Locked, type LockedOptions, LockModule, LockService, OnOneInstance } from 'nestjs-locked';
 import { MemoryBackend } from 'nestjs-locked/memory';
-import { ScheduledJob } from '../../lib/scheduling/scheduled-job.js';
+import { ScheduleAdapter } from '../../lib/features/jobs/interop/schedule.adapter.js';
 import {
   captureError,
   LogCollector,
@@ -211,7 +211,7 @@ describe('a locked method with a schedule', () => {
   });
 
   it('causes a warning if a bundler shortens the names of classes, because the name of the job may change', async () => {
-    const types = [SchedulerRegistry, ScheduledJob].map((type) => ({ type, name: type.name }));
+    const types = [SchedulerRegistry, ScheduleAdapter].map((type) => ({ type, name: type.name }));
     for (const { type } of types) Object.defineProperty(type, 'name', { value: 'a' });
     try {
       expect(await warnings({ imports: [ScheduleModule.forRoot()], providers: [Reports] })).toEqual([

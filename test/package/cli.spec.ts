@@ -15,10 +15,11 @@ import { RedisBackend } from 'nestjs-locked/redis';
 import { fenceTableSql } from 'nestjs-locked/transactions';
 import { ZooKeeperBackend } from 'nestjs-locked/zookeeper';
 import mysql from 'mysql2/promise';
-import type { CheckOutput } from '../../lib/cli/json-output.interface.js';
+import type { CheckOutput } from '../../lib/features/cli/json-output.interface.js';
 import { requireNodeWithSqlite } from '../../tools/requirements.mjs';
 import { createApp } from '../support/apps.js';
 import { startEtcd } from '../support/etcd-server.js';
+import { Installation, pack } from '../support/installation.js';
 import { startMariaDb } from '../support/mariadb-server.js';
 import { startMongoDb } from '../support/mongodb-server.js';
 import { startPostgres } from '../support/postgres-server.js';
@@ -27,7 +28,6 @@ import { startRedisServer } from '../support/redis-server.js';
 import type { TestServer } from '../support/test-server.js';
 import { until } from '../support/until.js';
 import { startZooKeeperServer } from '../support/zookeeper-server.js';
-import { Installation, pack } from '../support/installation.js';
 
 /** Each form of a password contains `hunter2`, and every output is checked for that text. */
 const PASSWORD = 'hunter2/@:#';

@@ -1,6 +1,7 @@
-import { posix } from 'node:path';
+import { readFileSync } from 'node:fs';
+import { join, posix } from 'node:path';
 import { expect, it } from '@jest/globals';
-import { readSourceFiles } from '../support/source.js';
+import { readSourceFiles, ROOT } from '../support/source.js';
 
 const files = [...readSourceFiles('lib')];
 
@@ -26,4 +27,11 @@ it('no comment is wider than the limit of the formatter, which does not wrap com
 
 it('no class of the core has a field that another class could write', () => {
   expect(findMatches(/^ {2}(public |protected )?\w+(: [^=;\n]+)? = .*[^,\n]$|^ +public \w+:/gm, 'core/')).toEqual([]);
+});
+
+it('each path of the lint rule for clocks matches a file, because the rule would silently stop to apply', () => {
+  const config = readFileSync(join(ROOT, '.oxlintrc.json'), 'utf8');
+  const patterns = Array.from(config.matchAll(/"lib\/([^"]+)"/g), ([, pattern]) => pattern!);
+  expect(patterns.length).toBeGreaterThan(5);
+  expect(patterns.filter((pattern) => !files.some(([file]) => file.startsWith(pattern.split('*')[0]!)))).toEqual([]);
 });

@@ -36,7 +36,7 @@ const entries = Object.entries(readPackageJson().exports).flatMap(([subpath, tar
 it.each(entries)(
   'the exports of $subpath have the tag @experimental exactly if they are experimental',
   ({ subpath, file }) => {
-    const docstrings = [...findDocstrings(file)];
+    const docstrings = [...findDocstrings(sources.has(file) ? file : `features/${file}`)];
     expect(docstrings).not.toEqual([]);
     const wrong = docstrings.filter(
       ([name, docstring]) =>

@@ -1,3 +1,4 @@
+const { existsSync } = require('node:fs');
 const { join } = require('node:path');
 const { exports: entryPoints } = require('../../package.json');
 
@@ -5,5 +6,6 @@ const { exports: entryPoints } = require('../../package.json');
 module.exports = function findEntrySource(specifier) {
   const built = entryPoints[specifier.replace(/^nestjs-locked(?=\/|$)/, '.')]?.default;
   if (built === undefined || !specifier.startsWith('nestjs-locked')) return undefined;
-  return join(__dirname, '../../lib', built.replace(/^\.\/dist\//, '').replace(/\.js$/, '.ts'));
+  const path = built.replace(/^\.\/dist\//, '').replace(/\.js$/, '.ts');
+  return ['lib', 'lib/features'].map((folder) => join(__dirname, '../..', folder, path)).find(existsSync);
 };

@@ -1,8 +1,8 @@
 import { describe, expect, it } from '@jest/globals';
+import { RedisBackend, type RedisBackendOptions } from '../../lib/backends/redis/index.js';
 import { assertNodeApiSupported } from '../../lib/backends/sqlite/sqlite.driver.js';
 import { LockConfigError } from '../../lib/core/index.js';
-import { getMetricsApi } from '../../lib/integrations/opentelemetry/get-metrics-api.js';
-import { RedisBackend, type RedisBackendOptions } from '../../lib/backends/redis/index.js';
+import { getMetricsApi } from '../../lib/features/integrations/opentelemetry/get-metrics-api.js';
 
 // These tests use objects with the shape of an old version. test/compat/packages/peer-versions.spec.ts installs real ones.
 

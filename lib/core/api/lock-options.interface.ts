@@ -104,11 +104,19 @@ export interface TransactionRunner {
    * Runs `body` in a transaction. The transaction is committed before the returned promise resolves, and is rolled back
    * if the promise rejects. If the caller already holds the lock, `body` joins the transaction of that lock.
    *
-   * @param isReentrant Whether the call has `reentrant: true`. It is then refused in the work of a rolled-back call.
+   * @param caller The call with `transaction: true`. It is missing if the application calls this method itself.
    * @throws LockConfigError if it is called inside a transaction that was not opened for this lock, or if it cannot
    * follow an option.
    */
-  run<T>(lock: Lock, body: () => Promise<T>, options?: TransactionOptions, isReentrant?: boolean): Promise<T>;
+  run<T>(lock: Lock, body: () => Promise<T>, options?: TransactionOptions, caller?: TransactionCaller): Promise<T>;
+}
+
+/** A call with `transaction: true`, as a TransactionRunner sees it. */
+export interface TransactionCaller {
+  /** Whether the call has `reentrant: true`. It is then refused in the work of a rolled-back call. */
+  readonly isReentrant: boolean;
+  /** Makes the call run `task` after it has released its lock, and return when the task has ended. */
+  afterRelease(task: () => Promise<void>): void;
 }
 
 /** Options of a LockManager. All durations are in milliseconds. */

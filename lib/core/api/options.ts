@@ -145,7 +145,8 @@ export function resolveLockRequest(
     maxHoldMs,
     signal,
     operation,
-    onLost,
+    // A transaction checks the lock before its commit, so a loss after that check does not fail the call.
+    onLost: transaction ? 'ignore' : onLost,
     reentrant,
     transaction,
     hasBody,

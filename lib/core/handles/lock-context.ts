@@ -1,6 +1,5 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { isSameProvider } from '../../utils/provider-map.js';
-import type { Lock } from '../api/lock.interface.js';
 import type { LockBackend } from '../contract/lock-backend.interface.js';
 import type { LockHandle } from './lock-handle.js';
 
@@ -9,9 +8,6 @@ import type { LockHandle } from './lock-handle.js';
  * follows the code through every `await`, so that a nested call for the same key can be detected.
  */
 export class LockContext {
-  /** What the call still has to do when it has released its lock. */
-  private afterRelease: (() => Promise<void>) | undefined;
-
   constructor(
     readonly backend: LockBackend,
     private ownLock: LockHandle | undefined,
@@ -31,17 +27,6 @@ export class LockContext {
    */
   clear(): void {
     this.ownLock = undefined;
-  }
-
-  deferUntilRelease(task: () => Promise<void>): void {
-    this.afterRelease = task;
-  }
-
-  /** Starts the task of `deferUntilRelease`, if there is one. */
-  runDeferredTask(): Promise<void> | undefined {
-    const task = this.afterRelease;
-    this.afterRelease = undefined;
-    return task?.();
   }
 
   /** Returns the innermost unreleased lock on this key, even if that lock has been lost. */
@@ -75,11 +60,4 @@ export function runOutsideOfLocks<T>(callback: () => T): T {
   if (lockContextStorage.getStore() === undefined) return callback();
   // On Node.js 20, `exit` ends as soon as the callback calls `run`.
   return lockContextStorage.run(undefined, callback);
-}
-
-/** Runs `task` when the calling `run` call has released this lock, or now if the lock belongs to no such call. */
-export async function runAfterRelease(lock: Lock, task: () => Promise<void>): Promise<void> {
-  const context = lockContextStorage.getStore();
-  if (context?.lock === lock) context.deferUntilRelease(task);
-  else await task();
 }

@@ -28,14 +28,6 @@ const BLOCKED_THRESHOLD_MS = 50;
  */
 const backendUseCounts = new ProviderMap<number>();
 
-/** Is told what a shutdown does with the locks that are still held. */
-export interface ShutdownListener {
-  /** `drainMs` is over, and callers still hold these keys. */
-  onOverdue(keys: readonly string[]): void;
-  /** The remaining locks are lost. The backend stays open for the writes in `Runtime.pendingWrites`. */
-  onLocksAbandoned(): void;
-}
-
 /**
  * Shuts a lock manager down. No state hands on the key of code that may still be running (docs/adr/0058). The state is
  * `Runtime.stage`:
@@ -60,7 +52,6 @@ export class Lifecycle {
   private latestCalls = new WaitGroup();
   /** The listeners of `onWaitersRejected`, with the times at which they were added. */
   private readonly rejectionListeners = new Map<() => void, number>();
-  private listener: ShutdownListener | undefined;
   private drainPromise: Promise<void> | undefined;
   private closePromise: Promise<void> | undefined;
   private drainTimer: Timer | undefined;
@@ -84,10 +75,6 @@ export class Lifecycle {
   get isClosed(): boolean {
     const { stage } = this.runtime;
     return stage === 'drained' || stage === 'closed';
-  }
-
-  setListener(listener: ShutdownListener): void {
-    this.listener = listener;
   }
 
   /**
@@ -121,21 +108,13 @@ export class Lifecycle {
     return this.drainPromise;
   }
 
-  /** See `LockManagerInternals.waitForRunningCalls`. */
-  async waitForRunningCalls(): Promise<void> {
+  /** See `LockManagerInternals.prepareClose`. */
+  async prepareClose(): Promise<void> {
     await this.drain();
     await this.waitForCalls(this.takeRunningCalls());
     if (!this.isClosed) this.startWatchingWaiters();
-  }
-
-  /** See `LockManagerInternals.waitForWrites`. */
-  async waitForWrites(): Promise<void> {
-    const { clock, pendingWrites, timers } = this.runtime;
-    const startedAt = clock.now();
-    const timeoutMs = this.cleanupTimeoutMs / 2;
-    for (const { holders } of this.queues.values()) holders.abandonReleased();
-    await waitWithTimeout(timers, timeoutMs, pendingWrites.wait());
-    this.cleanupTimeoutMs -= Math.min(clock.now() - startedAt, timeoutMs);
+    this.runtime.notify((observer) => observer.onStopping?.());
+    await this.waitForWrites();
   }
 
   /** See `LockManager.close`. */
@@ -161,6 +140,16 @@ export class Lifecycle {
     await waitWithTimeout(timers, timeoutMs, work);
   }
 
+  /** Waits for `Runtime.pendingWrites`, for a part of the time that the close has for its cleanup. */
+  private async waitForWrites(): Promise<void> {
+    const { clock, pendingWrites, timers } = this.runtime;
+    const startedAt = clock.now();
+    const timeoutMs = this.cleanupTimeoutMs / 2;
+    for (const { holders } of this.queues.values()) holders.abandonReleased();
+    await waitWithTimeout(timers, timeoutMs, pendingWrites.wait());
+    this.cleanupTimeoutMs -= Math.min(clock.now() - startedAt, timeoutMs);
+  }
+
   /** Returns the groups of all calls so far, and starts a new group for later calls. */
   private takeRunningCalls(): readonly WaitGroup[] {
     this.earlierCalls.push(this.latestCalls);
@@ -172,7 +161,7 @@ export class Lifecycle {
     this.runtime.advanceTo('overdue');
     this.startWatchingWaiters();
     const keys = this.queues.values().flatMap(({ holders, key }) => (holders.isInUse ? key : []));
-    if (keys.length > 0) this.listener?.onOverdue(keys);
+    if (keys.length > 0) this.runtime.notify((observer) => observer.onOverdue?.(keys));
   }
 
   /**
@@ -251,7 +240,7 @@ export class Lifecycle {
     // although a part of its work is still running.
     this.rejectWaiters(Infinity);
     for (const { holders } of this.queues.values()) holders.abandon();
-    this.listener?.onLocksAbandoned();
+    runtime.notify((observer) => observer.onStopping?.());
     const cleanupDeadline = runtime.clock.now() + this.cleanupTimeoutMs;
     await waitWithTimeout(runtime.timers, this.cleanupTimeoutMs, runtime.pendingWrites.wait());
     runtime.advanceTo('closed');

@@ -90,7 +90,7 @@ export class LocalHolders implements LockReleaser<LocalClaim> {
       lock.cancelDeferredRelease();
       // A released lock whose `minHoldMs` is not over counts as lost too, because other callers can now get the key
       // early. Exception: in a shutdown, the released lock does not count as lost, because the key stays locked in the
-      // backend. Neither does the key of a job's finished run, which is kept for up to days only as a second check.
+      // backend. Neither does an internal key, which the package keeps for up to days only as a second check.
       const isHarmless = lock.isReleaseDeferred && (reason === 'closed' || this.key.startsWith(INTERNAL_KEY_PREFIX));
       if (!isHarmless) this.markLockLost(lock, reason);
     }
@@ -149,7 +149,7 @@ export class LocalHolders implements LockReleaser<LocalClaim> {
     this.waiters.dispatch();
   }
 
-  /** Marks a lock as lost, records the loss for diagnostics, and emits the event `lost`. */
+  /** Marks a lock as lost, tells the observers, and emits the event `lost`. */
   private markLockLost(lock: LocalLock, reason: LossReason): void {
     const { key, runtime } = this;
     const { clock, events } = runtime;
@@ -159,7 +159,7 @@ export class LocalHolders implements LockReleaser<LocalClaim> {
     const description =
       reason === 'lease-expired' ? describeLeaseExpiry(details, runtime.backend.leaseOption) : undefined;
     lock.markLost(new LockLostError(key, reason, description));
-    runtime.recordLoss({ key, operation: lock.request.operation, reason, at: now, ...details });
+    runtime.notify((observer) => observer.onLost?.({ key, operation: lock.request.operation, reason, ...details }));
     const heldMs = now - lock.acquiredAt;
     if (events.hasListeners) events.emit({ type: 'lost', heldMs, reason, ...details, ...this.getEventFields(lock) });
   }

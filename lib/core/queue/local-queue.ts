@@ -10,7 +10,6 @@ import { countHolders } from '../contract/lock-mode.js';
 import { SharingSet } from '../contract/sharing-set.js';
 import type { LockContext } from '../handles/lock-context.js';
 import type { LockHandle } from '../handles/lock-handle.js';
-import { MIN_ABORTED_WAIT_MS } from '../runtime/refusal-counter.js';
 import type { Runtime } from '../runtime/runtime.js';
 import type { ClaimListener } from './claim.js';
 import { LocalClaim, LocalWaiter } from './local-claim.js';
@@ -357,13 +356,15 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
   }
 
   private reject(waiter: LocalWaiter, reason: unknown, isAborted = false): void {
-    const { events, refusals } = this.runtime;
-    const { request, startedAt, waitedMs } = waiter;
+    const { events } = this.runtime;
+    const { request, waitedMs } = waiter;
     const isRefused = isRefusal(waiter, reason, isAborted);
     // `runWithReservation` may retry after a refusal, so it reports the last one itself.
     const isReported = !isRefused || isAborted || request.reservationSequence === undefined;
-    const isTimeout = isAborted ? isTimeoutError(reason) || waitedMs >= MIN_ABORTED_WAIT_MS : request.waitMs > 0;
-    if (isRefused && isReported) refusals.record(this.key, request.operation, startedAt + waitedMs, isTimeout);
+    if (isRefused && isReported) {
+      const refusal = { key: this.key, request, waitedMs, abort: isAborted ? { reason } : undefined };
+      this.runtime.notify((observer) => observer.onRefused?.(refusal));
+    }
     this.backlog.delete(waiter);
     this.reassignOrRelease(waiter);
     waiter.reject(reason);
@@ -481,11 +482,6 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
 function isRefusal({ initialAhead, request }: LocalWaiter, reason: unknown, isAborted: boolean): boolean {
   if (isAborted) return initialAhead !== undefined && !request.isLeader;
   return reason instanceof LockNotAcquiredError && reason.reason === 'busy';
-}
-
-/** Returns whether the reason of an abort is that of `AbortSignal.timeout()`. */
-function isTimeoutError(reason: unknown): boolean {
-  return reason instanceof DOMException && reason.name === 'TimeoutError';
 }
 
 /** A claim can pass only between requests with the same mode and the same `leaseMs`. */

@@ -26,7 +26,12 @@ export interface LockSteps {
   /** Acquires the keys in this order, each with the request that `adapt` returns for it. */
   acquire(keys: readonly string[], request: LockRequest, adapt: RequestAdapter): Promise<LockHandle>;
   /** Works like `run`, with the lock that `acquire` returns. */
-  run<T>(keys: readonly string[], request: LockRequest, body: Body<T>, acquire: () => Promise<LockHandle>): Promise<T>;
+  acquireAndRun<T>(
+    keys: readonly string[],
+    request: LockRequest,
+    body: Body<T>,
+    acquire: () => Promise<LockHandle>,
+  ): Promise<T>;
 }
 
 export type RequestAdapter = (key: string, request: LockRequest) => LockRequest;
@@ -54,7 +59,7 @@ export class ReservationRunner {
     const request = this.steps.resolveOptions(run.runOptions);
     const keys = [...run.otherKeys, ...run.targets.map(({ key }) => key)].toSorted();
     this.assertCanNest(keys, request);
-    return this.steps.run(keys, request, body, async () => {
+    return this.steps.acquireAndRun(keys, request, body, async () => {
       const lock = await this.acquire(run, request);
       reservedLocks.add(lock);
       return lock;
@@ -114,8 +119,9 @@ export class ReservationRunner {
       const { ahead, key = '' } = error;
       if (!sequences.has(key)) throw error.withWaitedMs(clock.now() - startedAt);
       await assertStillReserved(error);
-      runtime.refusals.record(key, request.operation, clock.now(), request.waitMs > 0);
-      const refusal = new LockNotAcquiredError(key, { waitedMs: clock.now() - startedAt, ahead, advice: BUSY_ADVICE });
+      const waitedMs = clock.now() - startedAt;
+      runtime.notify((observer) => observer.onRefused?.({ key, request, waitedMs }));
+      const refusal = new LockNotAcquiredError(key, { waitedMs, ahead, advice: BUSY_ADVICE });
       this.emitFailure(key, refusal, request, startedAt);
       throw refusal;
     }

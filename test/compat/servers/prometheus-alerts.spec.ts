@@ -9,7 +9,7 @@ import { MeterProvider } from '@opentelemetry/sdk-metrics';
 import { JobScheduler, LockModule, LockService } from 'nestjs-locked';
 import { LockTelemetryModule } from 'nestjs-locked/opentelemetry';
 import { RedisBackend } from 'nestjs-locked/redis';
-import { SkipMonitor } from '../../../lib/jobs/engine/skip-monitor.js';
+import { SkipMonitor } from '../../../lib/features/jobs/engine/skip-monitor.js';
 import { startApp } from '../../support/apps.js';
 import { findFreePort } from '../../support/free-port.js';
 import { type PrometheusServer, startPrometheus } from '../../support/prometheus-server.js';

@@ -9,7 +9,9 @@ import { ROOT } from '../../support/source.js';
 it('the page is no part of the OpenAPI document of the application, and has none of its rate limits', async () => {
   // The process starts faster without the hooks of typescript.mjs, which see every import of Nest and Swagger.
   using compiled = new CompiledSources('lib', 'test/e2e/dashboard');
-  cpSync(join(ROOT, 'lib/dashboard/public'), compiled.getOutputPath('lib/dashboard/public'), { recursive: true });
+  cpSync(join(ROOT, 'lib/features/dashboard/public'), compiled.getOutputPath('lib/features/dashboard/public'), {
+    recursive: true,
+  });
   const program = compiled.getOutputPath('test/e2e/dashboard/public-api.process.ts');
   const { stdout } = await promisify(execFile)(process.execPath, [program]);
   expect(JSON.parse(stdout)).toEqual({

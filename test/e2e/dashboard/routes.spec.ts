@@ -273,9 +273,10 @@ describe.each(Object.keys(PLATFORMS) as (keyof typeof PLATFORMS)[])('the page on
     const { claim } = holders[0]!;
     await post(`${url}/locks/release`, { ...RELEASE, claim });
     const start = '[LockDashboard] Lock "a" of service default: "ann@shop.test" at ';
-    expect(log.warnings).toEqual([expect.stringContaining(start)]);
-    expect(log.warnings[0]).toContain(`was claim ${claim} of {"application":"shop",`);
-    expect(log.warnings[0]).toContain(`"pid":${process.pid},"operation":"Orders.ship"`);
+    const lines = log.warnings.filter((line) => line.startsWith('[LockDashboard]'));
+    expect(lines).toEqual([expect.stringContaining(start)]);
+    expect(lines[0]).toContain(`was claim ${claim} of {"application":"shop",`);
+    expect(lines[0]).toContain(`"pid":${process.pid},"operation":"Orders.ship"`);
   });
 
   it('reports a release without effect, and explains an invalid one', async () => {

@@ -7,7 +7,7 @@ import type {
   QueueView,
   RunView,
   ViewModel,
-} from '../../../lib/diagnostics/survey/survey.interface.js';
+} from '../../../lib/features/diagnostics/survey/survey.interface.js';
 
 // The states that the tests of the page and tools/screenshots.mjs show.
 

@@ -4,12 +4,12 @@ import { getLockServiceToken, LockModule, LockService } from 'nestjs-locked';
 import { LockDashboardModule } from 'nestjs-locked/dashboard';
 import { MemoryBackend } from 'nestjs-locked/memory';
 import type { BrowserContextOptions, Page } from 'playwright-core';
-import { until } from '../../support/until.js';
+import type { ViewModel } from '../../../lib/features/diagnostics/survey/survey.interface.js';
 import { startApp } from '../../e2e/dashboard/applications.js';
-import type { ViewModel } from '../../../lib/diagnostics/survey/survey.interface.js';
+import { HangingBackend } from '../../e2e/dashboard/hanging.backend.js';
+import { until } from '../../support/until.js';
 import { expectAccessible, type OpenPage, useBrowser } from './browser.js';
 import { CALM, INCOMPLETE, selectKey, TROUBLED } from './fixtures.js';
-import { HangingBackend } from '../../e2e/dashboard/hanging.backend.js';
 
 const HOSTILE = `<img src=x onerror="document.title='taken'">\u202e&amp;<script>document.title='taken'</script>`;
 

@@ -5,6 +5,9 @@ import type { Server } from 'node:http';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
+import { PostgresBackend } from '../../../lib/backends/postgres/index.js';
+import { RedisBackend } from '../../../lib/backends/redis/index.js';
+import { LockDashboardModule } from '../../../lib/features/dashboard/index.js';
 import {
   type AcquireOptions,
   JobScheduler,
@@ -13,9 +16,6 @@ import {
   LockService,
   type RunOptions,
 } from '../../../lib/index.js';
-import { LockDashboardModule } from '../../../lib/dashboard/index.js';
-import { PostgresBackend } from '../../../lib/backends/postgres/index.js';
-import { RedisBackend } from '../../../lib/backends/redis/index.js';
 
 /** An order to a replica. All work goes on until the process ends. */
 export type Command =

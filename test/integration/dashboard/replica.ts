@@ -1,7 +1,7 @@
 import { execFile } from 'node:child_process';
 import { cpSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import type { StatusOutput } from '../../../lib/cli/json-output.interface.js';
+import type { StatusOutput } from '../../../lib/features/cli/json-output.interface.js';
 import { CompiledSources } from '../../support/compiled-sources.js';
 import { TestProcess } from '../../support/test-process.js';
 import { until } from '../../support/until.js';
@@ -10,7 +10,7 @@ import type { Command } from './replica.process.js';
 /** Compiles the replica once, because each process would take a second for that. */
 export function compileReplica(): CompiledSources {
   const program = new CompiledSources('lib', 'test/integration/dashboard');
-  const page = 'lib/dashboard/public';
+  const page = 'lib/features/dashboard/public';
   cpSync(join(import.meta.dirname, '../../..', page), program.getOutputPath(page), { recursive: true });
   const manifest = program.getOutputPath('package.json');
   writeFileSync(manifest, JSON.stringify({ ...JSON.parse(readFileSync(manifest, 'utf8')), name: 'web-shop' }));
@@ -23,7 +23,7 @@ export interface Status extends StatusOutput {
 }
 
 export async function runStatus(program: CompiledSources, url: string): Promise<Status> {
-  const args = [program.getOutputPath('lib/cli/main.ts'), 'status', '--json', '--url', url];
+  const args = [program.getOutputPath('lib/features/cli/main.ts'), 'status', '--json', '--url', url];
   const { exitCode, output } = await new Promise<{ exitCode: number | null; output: string }>((resolve) => {
     const child = execFile(process.execPath, args, (_error, stdout, stderr) =>
       resolve({ exitCode: child.exitCode, output: stdout || stderr }),

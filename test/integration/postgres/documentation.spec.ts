@@ -1,7 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
 import { AppModule } from '../../../docs/snippets/postgres/app.module.js';
 import { RECORD_KEY_PREFIX } from '../../../lib/backends/cas/cas-store.interface.js';
-import { REPORT_PREFIX } from '../../../lib/diagnostics/reports/process-report.js';
+import { REPORT_PREFIX } from '../../../lib/features/diagnostics/reports/process-report.js';
 import { expectExclusion } from '../../support/documentation.js';
 import { startPostgres } from '../../support/postgres-server.js';
 

@@ -7,7 +7,7 @@ import { Cron, ScheduleModule } from '@nestjs/schedule';
 import { currentTick, LockModule, LockService, OnOneInstance, WithoutOverlapping } from 'nestjs-locked';
 import { MemoryBackend } from 'nestjs-locked/memory';
 import { NestLocksStore } from 'nestjs-locked/nestjs-locks';
-import { readReports } from '../../../lib/diagnostics/reports/process-report.js';
+import { readReports } from '../../../lib/features/diagnostics/reports/process-report.js';
 import { advanceSeconds, freezeTime, startApp } from '../../support/apps.js';
 import { FaultyNetwork, trackPromise } from '../../support/test-cluster.js';
 import { until } from '../../support/until.js';

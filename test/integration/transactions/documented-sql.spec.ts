@@ -4,7 +4,7 @@ import { MysqlBackend, mysqlTableSql } from 'nestjs-locked/mysql';
 import { PostgresBackend } from 'nestjs-locked/postgres';
 import { fenceTableSql, fromTypeOrm } from 'nestjs-locked/transactions';
 import { DataSource } from 'typeorm';
-import { Deferred } from '../../../lib/transactions/deferred.js';
+import { Deferred } from '../../../lib/features/transactions/deferred.js';
 import { readDocumentedSql } from '../../support/documented-sql.js';
 import { startMariaDb } from '../../support/mariadb-server.js';
 import { startMySql } from '../../support/mysql-server.js';

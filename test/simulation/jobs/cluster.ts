@@ -1,13 +1,13 @@
 import type { CronTime } from 'cron';
 import { type MaybePromise, type LockBackend } from '../../../lib/backends/index.js';
-import { LockConfigError, type LockEvent, LockManager } from '../../../lib/core/index.js';
-import type { JobTiming } from '../../../lib/jobs/engine/job-definition.interface.js';
-import { getCurrentRun, Job } from '../../../lib/jobs/engine/job.js';
-import { JOB_PREFIX } from '../../../lib/jobs/records/job-record.js';
-import { createCronSchedule } from '../../../lib/interop/cron.adapter.js';
 import { MemoryBackend } from '../../../lib/backends/memory/index.js';
-import type { SeededRandom } from '../kernel/seeded-random.js';
+import { LockConfigError, type LockEvent, LockManager } from '../../../lib/core/index.js';
+import type { JobTiming } from '../../../lib/features/jobs/engine/job-definition.interface.js';
+import { getCurrentRun, Job } from '../../../lib/features/jobs/engine/job.js';
+import { createCronSchedule } from '../../../lib/features/jobs/interop/cron.adapter.js';
+import { JOB_PREFIX } from '../../../lib/features/jobs/records/job-record.js';
 import { Machine } from '../kernel/machine.js';
+import type { SeededRandom } from '../kernel/seeded-random.js';
 import { Simulation } from '../kernel/simulation.js';
 
 export interface JobSettings {

@@ -1,6 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import { CronTime } from 'cron';
-import type { JobRecord } from '../../../lib/jobs/records/job-record.js';
+import type { JobRecord } from '../../../lib/features/jobs/records/job-record.js';
 import type { Machine } from '../kernel/machine.js';
 import { SeededRandom } from '../kernel/seeded-random.js';
 import { Cluster, type JobSettings } from './cluster.js';

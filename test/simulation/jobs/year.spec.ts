@@ -1,6 +1,6 @@
 import { expect, it } from '@jest/globals';
 import { CronTime } from 'cron';
-import { createCronSchedule } from '../../../lib/interop/cron.adapter.js';
+import { createCronSchedule } from '../../../lib/features/jobs/interop/cron.adapter.js';
 import { SeededRandom } from '../kernel/seeded-random.js';
 import { CLOCK_ERROR_MS, Cluster, type JobSettings } from './cluster.js';
 

@@ -1,9 +1,9 @@
 import { readFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, expect, it } from '@jest/globals';
-import type { Finding, Verdict } from '../../../lib/diagnostics/survey/survey.interface.js';
-import type { Workload } from '../../integration/dashboard/replica.process.js';
+import type { Finding, Verdict } from '../../../lib/features/diagnostics/survey/survey.interface.js';
 import { compileReplica, Replica, runStatus } from '../../integration/dashboard/replica.js';
+import type { Workload } from '../../integration/dashboard/replica.process.js';
 import { SeededRandom } from '../../simulation/kernel/seeded-random.js';
 import type { CompiledSources } from '../../support/compiled-sources.js';
 import { findFreePort } from '../../support/free-port.js';

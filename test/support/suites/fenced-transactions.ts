@@ -4,12 +4,13 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { beforeEach, expect, it } from '@jest/globals';
 import { type Lock, LockConfigError, LockLostError, LockManager, type RunOptions } from 'nestjs-locked';
 import { fence, FencedTransactions, fenceTableSql, type FencedTransactionsOptions } from 'nestjs-locked/transactions';
+import { MemoryBackend } from '../../../lib/backends/memory/index.js';
+import { INTERNALS } from '../../../lib/core/api/internals.js';
+import { CallHistory } from '../../../lib/features/diagnostics/reports/call-history.js';
+import { systemClock } from '../../../lib/utils/clock.js';
 import { readBalance, createAccount, createTransactions } from '../../../sample/07-transactions/break-the-lock.js';
 import { BrokenBackend } from '../../../sample/07-transactions/broken.backend.js';
 import { type Database } from '../../../sample/07-transactions/database.js';
-import { INTERNALS } from '../../../lib/core/api/internals.js';
-import { systemClock } from '../../../lib/utils/clock.js';
-import { MemoryBackend } from '../../../lib/backends/memory/index.js';
 import { type StartServer, useDatabase } from '../use-database.js';
 
 const inTransaction: RunOptions = { transaction: true };
@@ -105,6 +106,7 @@ export function testFencedTransactions(start: StartServer): void {
 
   it('counts as one failed call if it is refused although its lock is held', async () => {
     const locks = working();
+    const history = recordHistory(locks);
     await locks.run('foreign', inTransaction, () => undefined);
     // The token of another namespace that uses the same table.
     await database.query("UPDATE nestjs_locked_fences SET token = 9000000000000000000 WHERE lock_key = 'foreign'");
@@ -126,7 +128,7 @@ export function testFencedTransactions(start: StartServer): void {
       await expect(call()).rejects.toMatchObject({ reason: 'fenced' });
       // An error of the application does not count.
       await expect(locks.run('other', inTransaction, () => Promise.reject(new Error('own')))).rejects.toThrow('own');
-      counts.push(locks[INTERNALS].runtime.failedCalls?.count);
+      counts.push(history.failedCalls?.count);
     }
     expect(counts).toEqual([1, 2, 3, 4, 5, 6]);
 
@@ -134,8 +136,9 @@ export function testFencedTransactions(start: StartServer): void {
     const forgetful = new BrokenBackend();
     forgetful.claim = () => ({ ...broken.claim(), withdraw: () => false });
     const unaware = new LockManager({ backend: forgetful });
+    const unawareHistory = recordHistory(unaware);
     await expect(unaware.run('foreign', runOwnTransaction)).rejects.toMatchObject({ reason: 'fenced' });
-    expect(unaware[INTERNALS].runtime).toMatchObject({ failedCalls: undefined, losses: [{ reason: 'not-found' }] });
+    expect(unawareHistory).toMatchObject({ failedCalls: undefined, losses: [{ reason: 'not-found' }] });
     await unaware.close();
     await locks.close();
   });
@@ -426,4 +429,10 @@ export function testFencedTransactions(start: StartServer): void {
     expect(await addTogether(3)).toBe(2);
     expect(await database.query('SELECT value FROM counter')).toEqual([{ value: 3 }]);
   });
+}
+
+function recordHistory({ [INTERNALS]: internals }: LockManager): CallHistory {
+  const history = new CallHistory(internals.taskRuntime.clock);
+  internals.addObserver(history);
+  return history;
 }

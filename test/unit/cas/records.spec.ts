@@ -1,7 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
 import { CasBackend, type CasStore, MemoryStore } from '../../../lib/backends/index.js';
 import { LockManager } from '../../../lib/core/lock-manager.js';
-import { NestLocksStore } from '../../../lib/integrations/nestjs-locks/index.js';
+import { NestLocksStore } from '../../../lib/features/integrations/nestjs-locks/index.js';
 import { countKeys } from '../../support/memory.fixture.js';
 import { VirtualClock } from '../../support/virtual-clock.js';
 import { createAgelessStore, GatedStore } from './gated-store.js';

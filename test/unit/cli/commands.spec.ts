@@ -2,11 +2,11 @@ import { PassThrough } from 'node:stream';
 import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { LockConfigError, LockManager } from 'nestjs-locked';
 import { MemoryBackend } from 'nestjs-locked/memory';
-import type { Environment } from '../../../lib/cli/options.js';
-import type { OpenBackendOptions } from '../../../lib/cli/open-backend.js';
-import { runCli } from '../../../lib/cli/run-cli.js';
+import type { OpenBackendOptions } from '../../../lib/features/cli/open-backend.js';
+import type { Environment } from '../../../lib/features/cli/options.js';
+import { runCli } from '../../../lib/features/cli/run-cli.js';
+import type { JobRecord } from '../../../lib/features/jobs/records/job-record.js';
 import { VERSION } from '../../../lib/utils/version.js';
-import type { JobRecord } from '../../../lib/jobs/records/job-record.js';
 import { advanceSeconds, freezeTime } from '../../support/apps.js';
 import { trackPromise } from '../../support/test-cluster.js';
 

@@ -2,8 +2,8 @@ import { existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, describe, expect, it } from '@jest/globals';
-import { openBackend, type OpenBackendOptions } from '../../../lib/cli/open-backend.js';
 import { LockConfigError } from '../../../lib/errors/lock-config.error.js';
+import { openBackend, type OpenBackendOptions } from '../../../lib/features/cli/open-backend.js';
 import { captureError } from '../../support/store-setup.js';
 
 const folder = mkdtempSync(join(tmpdir(), 'nestjs-locked-cli-'));

@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import { findSecrets, redact } from '../../../lib/cli/redact.js';
+import { findSecrets, redact } from '../../../lib/features/cli/redact.js';
 
 describe('redact', () => {
   it.each([

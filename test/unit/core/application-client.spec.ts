@@ -10,7 +10,7 @@ describe('a shutdown in which the application closes the client of the backend',
     network.fault = () => world.after(1_000);
     void released.release();
     await locks.drain();
-    const mayClose = trackPromise(locks[INTERNALS].waitForWrites());
+    const mayClose = trackPromise(locks[INTERNALS].prepareClose());
     await world.clock.advance(999);
     expect(mayClose.state).toBe('pending');
     await world.clock.advance(1);
@@ -22,7 +22,7 @@ describe('a shutdown in which the application closes the client of the backend',
     const { locks, network } = world.process();
     await locks.run('a', { minHoldMs: 60_000 }, () => undefined);
     await world.clock.advance(50_000);
-    await locks[INTERNALS].waitForWrites();
+    await locks[INTERNALS].prepareClose();
     network.fault = () => 'not sent';
     void locks.close();
     await world.clock.advance(9_999);

@@ -21,8 +21,8 @@ describe('a reserved key', () => {
   it('is locked by runInternal, and is not listed', async () => {
     const backend = new TestingBackend();
     const [locks, other] = [new LockManager({ backend }), new LockManager({ backend })];
-    await locks[INTERNALS].runInternal(KEY, {}, async () => {
-      const competing = other[INTERNALS].runInternal(KEY, { waitMs: 0, reentrant: 'wait' }, () => undefined);
+    await locks[INTERNALS].run(KEY, {}, async () => {
+      const competing = other[INTERNALS].run(KEY, { waitMs: 0, reentrant: 'wait' }, () => undefined);
       await expect(competing).rejects.toMatchObject({ name: 'LockNotAcquiredError' });
       expect([await countKeys(backend), await countKeys(locks), await backend.heldKeys()]).toEqual([1, 0, []]);
     });

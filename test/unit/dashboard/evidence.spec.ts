@@ -15,8 +15,8 @@ import {
 import type { LockBackend } from 'nestjs-locked/backend';
 import { LockDashboardModule } from 'nestjs-locked/dashboard';
 import { MemoryBackend } from 'nestjs-locked/memory';
-import { LockDashboardService } from '../../../lib/dashboard/lock-dashboard.service.js';
-import type { ViewModel } from '../../../lib/diagnostics/survey/survey.interface.js';
+import { LockDashboardService } from '../../../lib/features/dashboard/lock-dashboard.service.js';
+import type { ViewModel } from '../../../lib/features/diagnostics/survey/survey.interface.js';
 import { advanceSeconds, freezeTime, LogCollector } from '../../support/apps.js';
 import { trackPromise } from '../../support/test-cluster.js';
 import { triggerReporter } from '../diagnostics/trigger-reporter.js';

@@ -3,7 +3,7 @@ import { expect, it } from '@jest/globals';
 import { Test } from '@nestjs/testing';
 import { LockModule, LockService, LockNotAcquiredError } from 'nestjs-locked';
 import { LockDashboardModule } from 'nestjs-locked/dashboard';
-import { LockDashboardService } from '../../../lib/dashboard/lock-dashboard.service.js';
+import { LockDashboardService } from '../../../lib/features/dashboard/lock-dashboard.service.js';
 import { LogCollector, advanceSeconds, freezeTime } from '../../support/apps.js';
 import { trackPromise } from '../../support/test-cluster.js';
 import { triggerReporter } from '../diagnostics/trigger-reporter.js';

@@ -1,8 +1,8 @@
 import { expect, it } from '@jest/globals';
 import { LockManager } from 'nestjs-locked';
 import { MemoryBackend } from 'nestjs-locked/memory';
-import { LockScanner } from '../../../lib/diagnostics/survey/lock-scanner.js';
-import { buildViewModel } from '../../../lib/dashboard/view-model.js';
+import { buildViewModel } from '../../../lib/features/dashboard/view-model.js';
+import { LockScanner } from '../../../lib/features/diagnostics/survey/lock-scanner.js';
 import { advanceSeconds, freezeTime } from '../../support/apps.js';
 import { trackPromise } from '../../support/test-cluster.js';
 

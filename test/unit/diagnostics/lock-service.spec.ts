@@ -2,11 +2,11 @@ import { describe, expect, it, jest } from '@jest/globals';
 import { Test, type TestingModule } from '@nestjs/testing';
 import { LockModule, type LockModuleOptions, LockService } from 'nestjs-locked';
 import { MemoryBackend } from 'nestjs-locked/memory';
-import { readReports } from '../../../lib/diagnostics/reports/process-report.js';
-import { jobOperations } from '../../../lib/diagnostics/reports/job-operations.js';
+import { readReports } from '../../../lib/features/diagnostics/reports/process-report.js';
+import { jobOperations } from '../../../lib/features/jobs/records/job-operations.js';
 import { LogCollector, advanceSeconds, freezeTime } from '../../support/apps.js';
-import { until } from '../../support/until.js';
 import { trackPromise } from '../../support/test-cluster.js';
+import { until } from '../../support/until.js';
 import { triggerReporter } from './trigger-reporter.js';
 
 /** Remembers what it was asked, and answers reports only while it is not silent. */

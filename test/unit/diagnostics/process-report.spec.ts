@@ -1,38 +1,37 @@
 import { beforeEach, describe, expect, it, jest } from '@jest/globals';
+import { MemoryBackend } from '../../../lib/backends/memory/index.js';
 import { INTERNALS } from '../../../lib/core/api/internals.js';
 import { LockManager } from '../../../lib/core/index.js';
-import { MemoryBackend } from '../../../lib/backends/memory/index.js';
 import {
   type ProcessReport,
   parseReport,
   readReports,
   serializeReport,
-} from '../../../lib/diagnostics/reports/process-report.js';
+} from '../../../lib/features/diagnostics/reports/process-report.js';
+import { POLL_INTERVAL_MS, ProcessReporter } from '../../../lib/features/diagnostics/reports/process-reporter.js';
+import { jobOperations } from '../../../lib/features/jobs/records/job-operations.js';
 import { VERSION } from '../../../lib/utils/version.js';
-import { POLL_INTERVAL_MS, ProcessReporter } from '../../../lib/diagnostics/reports/process-reporter.js';
 import { createRepeatableRandom } from '../../support/repeatable-random.js';
-import { VirtualClock } from '../../support/virtual-clock.js';
 import { readPackageJson } from '../../support/source.js';
+import { VirtualClock } from '../../support/virtual-clock.js';
 
 const PROCESS = { application: 'shop', host: 'web-1', pid: 1, operation: undefined };
+jobOperations.add('Job.run');
 
 /** Reports as a LockService does, in virtual time. */
 class ReportingManager extends LockManager {
-  readonly warnings: string[] = [];
   readonly reporter = new ProcessReporter({
     ...this[INTERNALS],
     process: PROCESS,
-    isJobOperation: (operation) => operation === 'Job.run',
-    warn: (text) => this.warnings.push(text),
   });
 
   override close(): Promise<void> {
-    this.reporter.sendLastReport();
+    this.reporter.onStopping();
     return super.close();
   }
 
   lookRegularly(): void {
-    this[INTERNALS].runtime.clock.setTimeout(() => {
+    this[INTERNALS].taskRuntime.clock.setTimeout(() => {
       if (this.isClosing) return;
       this.reporter.poll();
       this.lookRegularly();
@@ -124,7 +123,6 @@ describe('the report of a process', () => {
       pauses: { count: 1 },
     });
     expect(report!.pauses.longestMs).toBeGreaterThan(11_000);
-    expect(locks.warnings).toEqual([expect.stringMatching(/^A\.a: Lock "a" was lost: this process did not run for/)]);
     expect(() => lock.assertHeld()).toThrow(/"a" was lost: this process did not run for 1[012]\.\d s\./);
     await close(locks);
   });
@@ -254,7 +252,7 @@ describe('the refusals in a report', () => {
     await locks.tryAcquire('a', { operation: 'Job.run' });
     await locks.reserve('a', { ttlMs: 1_000 });
     for (const manager of [holder, locks]) {
-      void manager[INTERNALS].runInternal('nestjs-locked:a', { waitMs: 0 }, () => never).catch(() => undefined);
+      void manager[INTERNALS].run('nestjs-locked:a', { waitMs: 0 }, () => never).catch(() => undefined);
     }
     await clock.advance(500);
     const removed = locks.acquire('a').catch((error: unknown) => error);
@@ -308,7 +306,7 @@ describe('the refusals in a report', () => {
       await locks.tryAcquire('a');
       await clock.advance(POLL_INTERVAL_MS);
     }
-    const { refusals } = locks[INTERNALS].runtime;
+    const { refusals } = locks.reporter['history'];
     const take = jest.spyOn(refusals, 'take');
     for (let round = 0; round < 10; round += 1) {
       for (let index = 0; index < 10_000; index += 1)

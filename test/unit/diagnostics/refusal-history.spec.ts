@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import { RefusalHistory } from '../../../lib/diagnostics/reports/refusal-history.js';
+import { RefusalHistory } from '../../../lib/features/diagnostics/reports/refusal-history.js';
 
 describe('the history of refusals', () => {
   it('keeps 1,000 keys, and prefers a new key to the long streaks that have ended', () => {

@@ -1,23 +1,17 @@
 import { describe, expect, it, jest } from '@jest/globals';
-import { Logger } from '@nestjs/common';
 import { INTERNALS } from '../../../lib/core/api/internals.js';
-import { LockManager } from '../../../lib/core/index.js';
 import { parseProcessInfo } from '../../../lib/core/api/process-info.js';
-import { LockService } from '../../../lib/lock.service.js';
-import { readReports, REPORT_LIFETIME_MS } from '../../../lib/diagnostics/reports/process-report.js';
-import { ProcessReporter } from '../../../lib/diagnostics/reports/process-reporter.js';
+import { LockManager } from '../../../lib/core/index.js';
+import { readReports, REPORT_LIFETIME_MS } from '../../../lib/features/diagnostics/reports/process-report.js';
+import { ProcessReporter } from '../../../lib/features/diagnostics/reports/process-reporter.js';
+import { TestCluster } from '../../support/test-cluster.js';
 import { flushPromises } from '../../support/virtual-clock.js';
-import { trackPromise, TestCluster } from '../../support/test-cluster.js';
-
-const LEASE = 1_000;
 
 describe('the report of a process', () => {
   class ReportingManager extends LockManager {
     readonly reporter = new ProcessReporter({
       ...this[INTERNALS],
       process: parseProcessInfo('[]'),
-      isJobOperation: () => false,
-      warn: () => undefined,
     });
   }
 
@@ -60,7 +54,7 @@ describe('the report of a process', () => {
     await locks.acquire('k');
     await look();
     expect(await readReports(records)).toMatchObject([{ holding: [{ key: 'k' }] }]);
-    locks.reporter.sendLastReport();
+    locks.reporter.onStopping();
     await flushPromises();
     expect(await readReports(records)).toEqual([]);
   });
@@ -89,28 +83,9 @@ describe('the report of a process', () => {
     };
     Object.assign(world.memory, { close: async () => void order.push('closed') });
     await look();
-    locks.reporter.sendLastReport();
+    locks.reporter.onStopping();
     void locks.close();
     await world.clock.advance(5_000);
     expect(order.at(-1)).toBe('closed');
   });
-});
-
-it('a lock that is lost while its service closes is logged like any other', async () => {
-  const world = new TestCluster();
-  const warn = jest.spyOn(Logger.prototype, 'warn').mockImplementation(() => undefined);
-  const locks = new LockService(
-    { backend: world.memory, leaseMs: LEASE },
-    { clock: world.clock, random: world.random },
-  );
-  const call = trackPromise(locks.run('k', () => world.after(5 * LEASE)));
-  await flushPromises();
-  const closing = locks.close();
-  await world.dropQueue('k');
-  await world.clock.advance(5 * LEASE);
-  await Promise.all([closing, world.clock.advance(20 * LEASE)]);
-  const lines = warn.mock.calls.map(([line]) => String(line));
-  warn.mockRestore();
-  expect(call.error).toMatchObject({ code: 'LOCK_LOST' });
-  expect(lines).toEqual([expect.stringContaining('was lost')]);
 });

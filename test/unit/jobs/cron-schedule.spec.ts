@@ -1,8 +1,8 @@
 import { afterEach, describe, expect, it, jest } from '@jest/globals';
 import { CronTime } from 'cron';
 import { LockConfigError } from '../../../lib/errors/lock-config.error.js';
-import type { CronSchedule } from '../../../lib/jobs/schedules/cron-schedule.js';
-import { createCronSchedule } from '../../../lib/interop/cron.adapter.js';
+import { createCronSchedule } from '../../../lib/features/jobs/interop/cron.adapter.js';
+import type { CronSchedule } from '../../../lib/features/jobs/schedules/cron-schedule.js';
 
 const MINUTE_MS = 60_000;
 const DAY_MS = 86_400_000;

@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import { describeError, MAX_ERROR_BYTES } from '../../../lib/jobs/records/describe-error.js';
+import { describeError, MAX_ERROR_BYTES } from '../../../lib/features/jobs/records/describe-error.js';
 
 const describeWith = (properties: object): string => describeError(Object.assign(new TypeError('sesame'), properties));
 

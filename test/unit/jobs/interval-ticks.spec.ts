@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import { IntervalTicks } from '../../../lib/jobs/schedules/interval-ticks.js';
+import { IntervalTicks } from '../../../lib/features/jobs/schedules/interval-ticks.js';
 
 /** Returns a function that returns the planned time of a call in one replica. */
 function createReplica(intervalMs: number): (now: number) => number {

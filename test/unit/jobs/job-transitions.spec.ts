@@ -2,9 +2,6 @@ import { describe, expect, it } from '@jest/globals';
 import { randomUUID } from 'node:crypto';
 import type { TickOutcome } from '../../../lib/core/api/lock-event.interface.js';
 import { MAX_RECORD_BYTES } from '../../../lib/core/contract/record-store.interface.js';
-import { MAX_ERROR_BYTES } from '../../../lib/jobs/records/describe-error.js';
-import type { CronSchedule } from '../../../lib/jobs/schedules/cron-schedule.js';
-import { type JobRecord, parseJobRecord, type RunEntry } from '../../../lib/jobs/records/job-record.js';
 import {
   cancelRun,
   createRecord,
@@ -22,8 +19,11 @@ import {
   startSingleTick,
   type Transition,
   type Writer,
-} from '../../../lib/jobs/engine/job-transitions.js';
-import { createDateSchedule, createIntervalSchedule } from '../../../lib/jobs/schedules/simple-schedules.js';
+} from '../../../lib/features/jobs/engine/job-transitions.js';
+import { MAX_ERROR_BYTES } from '../../../lib/features/jobs/records/describe-error.js';
+import { type JobRecord, parseJobRecord, type RunEntry } from '../../../lib/features/jobs/records/job-record.js';
+import type { CronSchedule } from '../../../lib/features/jobs/schedules/cron-schedule.js';
+import { createDateSchedule, createIntervalSchedule } from '../../../lib/features/jobs/schedules/simple-schedules.js';
 
 // The tests give all times in seconds.
 const SECOND = 1_000;

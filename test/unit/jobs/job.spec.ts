@@ -1,9 +1,9 @@
 import { describe, expect, it, jest } from '@jest/globals';
 import { MemoryBackend } from '../../../lib/backends/memory/index.js';
 import { LockManager } from '../../../lib/core/index.js';
-import { type JobRecord, parseJobRecord } from '../../../lib/jobs/records/job-record.js';
-import { Job } from '../../../lib/jobs/engine/job.js';
-import { createIntervalSchedule } from '../../../lib/jobs/schedules/simple-schedules.js';
+import { Job } from '../../../lib/features/jobs/engine/job.js';
+import { type JobRecord, parseJobRecord } from '../../../lib/features/jobs/records/job-record.js';
+import { createIntervalSchedule } from '../../../lib/features/jobs/schedules/simple-schedules.js';
 import { advanceSeconds, freezeTime } from '../../support/apps.js';
 
 describe('the record of a job', () => {

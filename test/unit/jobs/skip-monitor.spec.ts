@@ -1,6 +1,6 @@
 import { beforeEach, describe, expect, it } from '@jest/globals';
 import { type LockEvent, LockManager } from '../../../lib/core/index.js';
-import { type BlockingRun, SkipMonitor } from '../../../lib/jobs/engine/skip-monitor.js';
+import { type BlockingRun, SkipMonitor } from '../../../lib/features/jobs/engine/skip-monitor.js';
 import { TestCluster } from '../../support/test-cluster.js';
 import { flushPromises } from '../../support/virtual-clock.js';
 

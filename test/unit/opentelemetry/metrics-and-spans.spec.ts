@@ -8,10 +8,10 @@ import { MemoryBackend } from 'nestjs-locked/memory';
 import { observeLocks } from 'nestjs-locked/opentelemetry';
 import { TestingBackend } from 'nestjs-locked/testing';
 import { INTERNALS } from '../../../lib/core/api/internals.js';
-import { SkipMonitor } from '../../../lib/jobs/engine/skip-monitor.js';
+import { SkipMonitor } from '../../../lib/features/jobs/engine/skip-monitor.js';
+import { advanceSeconds, freezeTime } from '../../support/apps.js';
 import { injectAlways } from '../../support/conformance/fault-plan.js';
 import { FaultyBackend } from '../../support/conformance/faulty.backend.js';
-import { advanceSeconds, freezeTime } from '../../support/apps.js';
 import { Telemetry } from '../../support/telemetry.js';
 import { TestCluster } from '../../support/test-cluster.js';
 
@@ -44,7 +44,7 @@ describe('the metrics of locks', () => {
   });
 
   it('count each tick of a gap', async () => {
-    locks[INTERNALS].runtime.events.emit({
+    locks[INTERNALS].taskRuntime.emit({
       type: 'tick',
       key: 'import',
       outcome: 'missed',
@@ -62,7 +62,7 @@ describe('the metrics of locks', () => {
   it('count the skips of a job as repeated if the run that causes them is old', async () => {
     const monitor = new SkipMonitor(locks, { name: 'import', ...SITE }, { log: jest.fn(), warn: jest.fn() });
     for (const ageMs of [1, 1, 600_000, 600_000])
-      monitor.reportSkip(undefined, { id: 'run', since: locks[INTERNALS].runtime.clock.wall() - ageMs });
+      monitor.reportSkip(undefined, { id: 'run', since: locks[INTERNALS].taskRuntime.clock.wall() - ageMs });
     expect(await telemetry.total('lock.job.ticks', { 'lock.job.outcome': 'skipped' })).toBe(4);
     expect(await telemetry.total('lock.job.repeated_skips', { 'lock.job': 'import' })).toBe(2);
   });

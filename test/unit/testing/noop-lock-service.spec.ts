@@ -144,7 +144,7 @@ describe('NoopLockService outside of tests', () => {
       const names = text.match(/process\.env\W*\w*/g) ?? [];
       // The command has variables of its own, and runs in no application.
       const ofCommand = /\b(NESTJS_LOCKED_(URL|PREFIX|TABLE|DATABASE)|NO_COLOR)$/;
-      return path === 'cli/main.ts' ? names.filter((name) => !ofCommand.test(name)) : names;
+      return path === 'features/cli/main.ts' ? names.filter((name) => !ofCommand.test(name)) : names;
     });
     expect(read.length).toBeGreaterThan(0);
     expect(read.filter((name) => !/\b(NODE_ENV|npm_package_name)$/.test(name))).toEqual([]);

@@ -2,8 +2,8 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import { afterEach, beforeEach, expect, it, jest } from '@jest/globals';
 import { MemoryBackend } from '../../../lib/backends/memory/index.js';
 import { type Lock, LockManager } from '../../../lib/core/index.js';
-import { ConnectionBudget, type ConnectionSlot } from '../../../lib/transactions/connection-budget.js';
-import { REFUSALS } from '../../../lib/transactions/refusals.js';
+import { ConnectionBudget, type ConnectionSlot } from '../../../lib/features/transactions/connection-budget.js';
+import { REFUSALS } from '../../../lib/features/transactions/refusals.js';
 import { useFakeTimeouts } from '../../support/fake-timeouts.js';
 
 let locks: LockManager;

@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import { checkIsolationLevel, checkStatement, REFUSALS } from '../../../lib/transactions/refusals.js';
+import { checkIsolationLevel, checkStatement, REFUSALS } from '../../../lib/features/transactions/refusals.js';
 
 const DIALECTS = ['postgres', 'mysql', 'sqlite'] as const;
 

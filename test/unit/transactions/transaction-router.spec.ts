@@ -1,7 +1,7 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { describe, expect, it } from '@jest/globals';
 import { afterCommit } from 'nestjs-locked/transactions';
-import { TransactionRouter } from '../../../lib/transactions/transaction-router.js';
+import { TransactionRouter } from '../../../lib/features/transactions/transaction-router.js';
 
 describe('a transaction that the application has opened', () => {
   const router = new TransactionRouter<string>();

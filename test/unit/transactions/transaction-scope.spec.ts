@@ -1,11 +1,11 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { withoutTransaction } from 'nestjs-locked/transactions';
-import { runAsListener } from '../../../lib/core/handles/transaction-context.js';
-import { Deferred } from '../../../lib/transactions/deferred.js';
-import { REFUSALS } from '../../../lib/transactions/refusals.js';
-import { TransactionRouter } from '../../../lib/transactions/transaction-router.js';
-import { type Begin, TransactionScope } from '../../../lib/transactions/transaction-scope.js';
+import { Deferred } from '../../../lib/features/transactions/deferred.js';
+import { REFUSALS } from '../../../lib/features/transactions/refusals.js';
+import { runAsListener } from '../../../lib/features/transactions/transaction-context.js';
+import { TransactionRouter } from '../../../lib/features/transactions/transaction-router.js';
+import { type Begin, TransactionScope } from '../../../lib/features/transactions/transaction-scope.js';
 
 const PENDING = 'pending';
 const failure = new Error('of the method');

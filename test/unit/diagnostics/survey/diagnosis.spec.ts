@@ -1,7 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
-import type { ProcessSnapshot } from '../../../../lib/diagnostics/reports/process-report.js';
-import { diagnose } from '../../../../lib/diagnostics/survey/diagnosis.js';
-import type { Snapshot } from '../../../../lib/diagnostics/survey/snapshot.interface.js';
+import type { ProcessSnapshot } from '../../../../lib/features/diagnostics/reports/process-report.js';
+import { diagnose } from '../../../../lib/features/diagnostics/survey/diagnosis.js';
+import type { Snapshot } from '../../../../lib/features/diagnostics/survey/snapshot.interface.js';
 import { calm, holds, job, lost, NOW, process, queue, refused, run, waits } from './snapshots.js';
 
 const blog = { process: { application: 'blog', host: 'web-4', pid: 1, operation: undefined } };

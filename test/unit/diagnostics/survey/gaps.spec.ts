@@ -1,7 +1,7 @@
 import { expect, it } from '@jest/globals';
-import { diagnose } from '../../../../lib/diagnostics/survey/diagnosis.js';
-import { type Coverage, findGaps } from '../../../../lib/diagnostics/survey/gaps.js';
-import type { Snapshot } from '../../../../lib/diagnostics/survey/snapshot.interface.js';
+import { diagnose } from '../../../../lib/features/diagnostics/survey/diagnosis.js';
+import { type Coverage, findGaps } from '../../../../lib/features/diagnostics/survey/gaps.js';
+import type { Snapshot } from '../../../../lib/features/diagnostics/survey/snapshot.interface.js';
 import { calm, holds, process } from './snapshots.js';
 
 const read = { isCurrent: true, error: undefined };

@@ -1,8 +1,8 @@
 import { beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { MemoryBackend } from '../../../../lib/backends/memory/index.js';
 import { LockManager } from '../../../../lib/core/index.js';
-import { readJobRuns } from '../../../../lib/diagnostics/survey/job-runs.js';
-import type { JobRecord, OutcomeEntry, RunEntry } from '../../../../lib/jobs/records/job-record.js';
+import { readJobRuns } from '../../../../lib/features/diagnostics/survey/job-runs.js';
+import type { JobRecord, OutcomeEntry, RunEntry } from '../../../../lib/features/jobs/records/job-record.js';
 
 const HOUR = 3_600_000;
 

@@ -4,9 +4,9 @@ import type {
   ReportedLoss,
   ReportedRefusal,
   WaitingCaller,
-} from '../../../../lib/diagnostics/reports/process-report.js';
-import type { JobSnapshot, RunSnapshot } from '../../../../lib/diagnostics/survey/job-runs.js';
-import type { QueueSnapshot, Snapshot } from '../../../../lib/diagnostics/survey/snapshot.interface.js';
+} from '../../../../lib/features/diagnostics/reports/process-report.js';
+import type { JobSnapshot, RunSnapshot } from '../../../../lib/features/diagnostics/survey/job-runs.js';
+import type { QueueSnapshot, Snapshot } from '../../../../lib/features/diagnostics/survey/snapshot.interface.js';
 
 export const NOW = Date.UTC(2020, 11, 25, 7);
 

@@ -1,0 +1,77 @@
+import { isSameProvider } from '../utils/provider-map.js';
+import type { TransientMap } from '../utils/transient-map.js';
+import type {
+  LocalKey,
+  LocalState,
+  LockManagerInternals,
+  TaskRuntime,
+  WaitingLocalCaller,
+} from './api/lock-manager-internals.interface.js';
+import type { LockBackend } from './contract/lock-backend.interface.js';
+import type { Lifecycle } from './queue/lifecycle.js';
+import type { LocalWaiter } from './queue/local-claim.js';
+import type { LocalQueue } from './queue/local-queue.js';
+import { withTimeout } from './runtime/backend-call.js';
+import type { Runtime } from './runtime/runtime.js';
+
+/** Wraps the parts of a lock manager, so that no code outside the core gets one of them. */
+export function createInternals(
+  runtime: Runtime,
+  lifecycle: Lifecycle,
+  queues: TransientMap<string, LocalQueue>,
+): Omit<LockManagerInternals, 'process' | 'run'> {
+  return {
+    taskRuntime: createTaskRuntime(runtime, lifecycle),
+    localState: createLocalState(runtime, queues),
+    addObserver: (observer) => runtime.addObserver(observer),
+    drain: (otherWork, acceptMs) => lifecycle.drain(otherWork, acceptMs),
+    prepareClose: () => lifecycle.prepareClose(),
+    waitUntilClosed: () => lifecycle.lifetime.wait(),
+  };
+}
+
+function createTaskRuntime(runtime: Runtime, lifecycle: Lifecycle): TaskRuntime {
+  const { backend, clock, closingSignal, random, runDetached } = runtime;
+  return {
+    backend,
+    clock,
+    random,
+    closingSignal,
+    get hasClosed() {
+      return runtime.stage === 'closed';
+    },
+    runDetached,
+    withTimeout: (send) => withTimeout(runtime, send),
+    emit: (event) => runtime.events.emit(event),
+    addPendingCall: () => lifecycle.calls.add(),
+    addPendingWrite: () => runtime.pendingWrites.add(),
+  };
+}
+
+function createLocalState(runtime: Runtime, queues: TransientMap<string, LocalQueue>): LocalState {
+  return {
+    get responseCount() {
+      return runtime.responseCount;
+    },
+    checkLeases: () => runtime.timers.runOverdue(),
+    *listKeys() {
+      for (const queue of queues.values()) yield describeQueue(queue, runtime.backend);
+    },
+  };
+}
+
+function describeQueue(queue: LocalQueue, backend: LockBackend): LocalKey {
+  const lock = queue.holders.claims.first?.locks.first;
+  const holder = lock === undefined || lock.isReleased ? undefined : { request: lock.request, since: lock.acquiredAt };
+  const waiters = queue.size === 0 ? [] : queue.getWaiters().map((waiter) => describeWaiter(waiter, backend));
+  return { key: queue.key, isIdle: holder === undefined && queue.isIdle, holder, waiters };
+}
+
+function describeWaiter({ context, request, startedAt }: LocalWaiter, ownBackend: LockBackend): WaitingLocalCaller {
+  const getHeldKeys: WaitingLocalCaller['getHeldKeys'] = () =>
+    [...(context?.walkOutward() ?? [])].flatMap(({ backend, lock }) => {
+      if (lock === undefined || lock.loss !== undefined || !isSameProvider(backend, ownBackend)) return [];
+      return lock.keys.map((key) => ({ key, maxHolders: lock.getMaxHolders(key) }));
+    });
+  return { request, since: startedAt, getHeldKeys };
+}

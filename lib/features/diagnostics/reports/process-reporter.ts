@@ -1,0 +1,372 @@
+import { clearInterval, setInterval } from 'node:timers';
+import { INTERNAL_KEY_PREFIX } from '../../../core/api/keys.js';
+import type { LocalKey, LockManagerInternals } from '../../../core/api/lock-manager-internals.interface.js';
+import type { LockObserver } from '../../../core/api/lock-observer.interface.js';
+import type { ProcessInfo } from '../../../core/api/process-info.js';
+import { overwriteRecord } from '../../../core/contract/overwrite-record.js';
+import { wasPaused } from '../../../errors/lock-lost.error.js';
+import { getMessageWithoutDocsLink, maskUserInfo } from '../../../errors/messages.js';
+import { VERSION } from '../../../utils/version.js';
+import { describeError } from '../../jobs/records/describe-error.js';
+import { jobOperations } from '../../jobs/records/job-operations.js';
+import { ActivityHistory } from './activity-history.js';
+import { CallHistory, type FailedCalls, type RecordedLoss } from './call-history.js';
+import {
+  countOrdinaryWaiters,
+  HISTORY_WINDOW_MS,
+  type HoldingCaller,
+  type ProcessReport,
+  type ProcessSnapshot,
+  type ProcessState,
+  REPORT_LIFETIME_MS,
+  REPORT_PREFIX,
+  type WaitingCaller,
+  serializeReport,
+} from './process-report.js';
+import { RefusalHistory } from './refusal-history.js';
+
+/** The time between two polls. It is short, so that a late poll shows how long the event loop was blocked. */
+export const POLL_INTERVAL_MS = 500;
+const POLLS_PER_REPORT = 6;
+/** A waiter is reported after it has waited this long. Shorter waits are normal. */
+const MIN_REPORTED_WAIT_MS = 1_000;
+/**
+ * A pause of at least this length (half of the default lease duration) is always reported. A shorter pause is reported
+ * only if it caused the loss of a lock.
+ */
+const MIN_REPORTED_PAUSE_MS = 5_000;
+/** The backend counts as slow if it takes this long to store a report. */
+export const SLOW_BACKEND_MS = 300;
+/**
+ * The maximum length of each list before serialization. A stored report has room for fewer entries than this, so
+ * collecting more would be wasted work.
+ */
+const MAX_ENTRIES = 40;
+const MAX_MESSAGE_LENGTH = 600;
+
+/** The callers of a lock service at one moment. */
+interface Callers {
+  /** All waiters that are worth reporting, in the order of the report. */
+  readonly waiting: readonly WaitingCaller[];
+  /** The first `MAX_ENTRIES` holders, in the order of the report. */
+  readonly holding: readonly HoldingCaller[];
+  /** The number of all held keys. */
+  readonly holdCount: number;
+  /** The number of held keys without the internal ones, and the number of waiters without the leader candidates. */
+  readonly figures: { readonly held: number; readonly waiting: number };
+}
+
+/**
+ * Polls the state of a lock service twice a second, and writes a process report every three seconds while the service
+ * is in use. It adds no cost to a call that succeeds.
+ *
+ * When the service goes idle or stops, the reporter writes a last report that says so, and then sends nothing.
+ */
+export class ProcessReporter implements LockObserver {
+  private interval: NodeJS.Timeout | undefined = undefined;
+  private lastPollAt: number;
+  /** The most recent loss that a poll has processed. */
+  private lastSeenLoss: RecordedLoss | undefined = undefined;
+  private pollsUntilReport = POLLS_PER_REPORT;
+  private reportId: string | undefined = undefined;
+  /** Whether the backend may have a report that calls this process working, so that its silence would be an alarm. */
+  private owesLastReport = false;
+  private hasLastWriteFailed = false;
+  /** Whether the shutdown has ended the regular reports. */
+  private isStopped = false;
+  /** The most recent loss at the time of the last report. */
+  private lastReportedLoss: RecordedLoss | undefined = undefined;
+  /** The version of the report's record after the last successful write. */
+  private recordVersion: string | undefined = undefined;
+  /** The value of `LocalState.responseCount` at the time of the last report. */
+  private lastResponseCount = 0;
+  /** Whether a call has failed or was refused, or a lock was lost, since the last report. */
+  private hasNewEvents = false;
+  /** The latest period in which the backend has responded at least once for each report. */
+  private activePeriod = { since: 0, until: 0, responseCount: 0 };
+  /** The number of failed calls that the polls have counted. */
+  private failedCallCount = 0;
+  /** How long the backend took to store each of the last two reports. */
+  private latenciesMs: readonly number[] = [];
+  private pauses: { readonly endedAt: number; readonly ms: number }[] = [];
+  private readonly refusals = new RefusalHistory();
+  private readonly history: CallHistory;
+  private readonly activity: ActivityHistory;
+  private writeInFlight: Promise<void> | undefined = undefined;
+  private lastReportSent: Promise<void> | undefined = undefined;
+
+  constructor(private readonly source: LockManagerInternals) {
+    const { clock } = source.taskRuntime;
+    this.history = new CallHistory(clock);
+    source.addObserver(this.history);
+    source.addObserver(this);
+    this.lastPollAt = clock.now();
+    this.activity = new ActivityHistory(this.lastPollAt);
+  }
+
+  /**
+   * Starts polling. Polling ends when the lock service closes. It also ends when the service is garbage collected,
+   * because tests often discard a service without closing it.
+   */
+  start(): this {
+    const weakReporter = new WeakRef(this);
+    // Use the real `setInterval` from `node:timers`. With a fake interval, a test that runs all of its fake timers
+    // would never finish.
+    const interval = setInterval(() => {
+      const reporter = weakReporter.deref();
+      if (reporter === undefined) clearInterval(interval);
+      else reporter.poll();
+    }, POLL_INTERVAL_MS);
+    this.interval = interval.unref();
+    return this;
+  }
+
+  /**
+   * Ends the regular reports, and reports that the process has stopped. The shutdown waits for that write. A second
+   * call writes only if a lock was lost meanwhile.
+   */
+  onStopping(): void {
+    const { taskRuntime } = this.source;
+    clearInterval(this.interval);
+    this.recordActivity(this.takeNewLosses());
+    const isDue = (this.owesLastReport && !this.isStopped) || this.lastSeenLoss !== this.lastReportedLoss;
+    this.isStopped = true;
+    if (!isDue) return;
+    const pendingWrite = taskRuntime.addPendingWrite();
+    this.lastReportSent = Promise.all([this.lastReportSent, this.writeInFlight])
+      .then(() => this.sendReport('stopped'))
+      .then(() => pendingWrite.done());
+  }
+
+  /** Returns the current report if the backend has refused the last one, so that this process can still show it. */
+  getUnsentReport(): ProcessSnapshot | undefined {
+    const { reportId: id } = this;
+    const { process: processInfo } = this.source;
+    if (!this.hasLastWriteFailed || id === undefined || processInfo === undefined) return undefined;
+    const report = this.createReport(processInfo, 'working');
+    return { ...report, id, recordVersion: 'unsent', ageMs: 0, isAgeUnknown: false, namespace: undefined };
+  }
+
+  /** Records new losses and refusals, detects a pause of the process, and updates the report if it is due. */
+  poll(): void {
+    const newLosses = this.takeNewLosses();
+    this.recordActivity(newLosses);
+    const now = this.source.taskRuntime.clock.now();
+    const pausedMs = now - this.lastPollAt - POLL_INTERVAL_MS;
+    this.lastPollAt = now;
+    this.pollsUntilReport -= 1;
+    if (
+      (pausedMs >= MIN_REPORTED_PAUSE_MS && this.isWorking) ||
+      newLosses.some((loss) => loss.reason === 'lease-expired' && wasPaused(loss))
+    ) {
+      this.pauses.push({ endedAt: now, ms: pausedMs });
+      this.pollsUntilReport = 0;
+    }
+    if (this.pollsUntilReport <= 0 && this.writeInFlight === undefined && !this.isStopped) this.updateReport();
+  }
+
+  /**
+   * Whether the service has had a lock, a response or an event since its last report. The key of a finished tick does
+   * not count, because a job keeps it locked for minutes. Other keys that `minHoldMs` keeps locked do count:
+   * without a report, a reader could not tell them from keys whose holder hangs.
+   */
+  private get isWorking(): boolean {
+    const { localState } = this.source;
+    if (this.hasNewEvents || localState.responseCount !== this.lastResponseCount) return true;
+    for (const { key, isIdle } of localState.listKeys())
+      if (!(key.startsWith(INTERNAL_KEY_PREFIX) && isIdle)) return true;
+    return false;
+  }
+
+  private recordActivity(newLosses: readonly RecordedLoss[]): void {
+    const now = this.source.taskRuntime.clock.now();
+    const { count = 0 } = this.history.failedCalls ?? {};
+    this.activity.advanceTo(now);
+    this.activity.count('lost', newLosses.length);
+    this.activity.count('failed', count - this.failedCallCount);
+    if (count > this.failedCallCount || newLosses.length > 0) this.hasNewEvents = true;
+    this.failedCallCount = count;
+    this.recordRefusals(now);
+    const { responseCount } = this.source.localState;
+    const { since, until, responseCount: previousCount } = this.activePeriod;
+    if (responseCount === previousCount) return;
+    const continues = previousCount > 0 && now - until <= POLLS_PER_REPORT * POLL_INTERVAL_MS;
+    this.activePeriod = { since: continues ? since : now, until: now, responseCount };
+  }
+
+  /** Returns the losses since the last call. */
+  private takeNewLosses(): readonly RecordedLoss[] {
+    this.source.localState.checkLeases();
+    const { losses } = this.history;
+    const newLosses = losses.slice(losses.findIndex((loss) => loss === this.lastSeenLoss) + 1);
+    this.lastSeenLoss = losses.at(-1);
+    return newLosses;
+  }
+
+  /** Moves the new refusals into the history, except those of jobs and of internal keys. */
+  private recordRefusals(now: number): void {
+    const batch = this.history.refusals.take();
+    if (batch === undefined) return;
+    this.hasNewEvents = true;
+    for (const [key, { operation, count }] of batch.byKey) {
+      const isSkippedJob = operation !== undefined && jobOperations.has(operation);
+      if (isSkippedJob || key.startsWith(INTERNAL_KEY_PREFIX)) batch.byKey.delete(key);
+      else this.activity.count('refused', count);
+    }
+    this.activity.count('refused', batch.overflowCount);
+    this.refusals.add(batch, now);
+  }
+
+  private updateReport(): void {
+    const { isWorking } = this;
+    this.pollsUntilReport = POLLS_PER_REPORT;
+    this.hasNewEvents = false;
+    this.lastResponseCount = this.source.localState.responseCount;
+    this.refusals.removeExpired(this.lastPollAt);
+    if (isWorking || this.owesLastReport) void this.sendReport(isWorking ? 'working' : 'idle');
+  }
+
+  /**
+   * Stores a report in the backend, and measures the latency of the backend. A last report without history deletes the
+   * stored one instead.
+   */
+  private async sendReport(state: ProcessState): Promise<void> {
+    const { process: processInfo, taskRuntime: runtime } = this.source;
+    if (processInfo === undefined) return;
+    const report = this.createReport(processInfo, state);
+    const isWorthStoring = state === 'working' || hasHistory(report);
+    const content = isWorthStoring ? { value: serializeReport(report), ttlMs: REPORT_LIFETIME_MS[state] } : undefined;
+    const name = REPORT_PREFIX + (this.reportId ??= runtime.random.id());
+    const sentAt = runtime.clock.now();
+    this.owesLastReport = true;
+    this.lastReportedLoss = this.history.losses.at(-1);
+    const send = async (): Promise<void> => {
+      try {
+        this.recordVersion = await overwriteRecord(runtime.backend.records, name, content, this.recordVersion);
+        this.owesLastReport = state === 'working';
+        this.hasLastWriteFailed = false;
+        const { latencyMs: previousLatencyMs = 0 } = this;
+        const latencyMs = runtime.clock.now() - sentAt;
+        this.latenciesMs = [...this.latenciesMs.slice(-1), latencyMs];
+        // If the backend has just become slow, write the next report early, so that other processes find out soon.
+        if (previousLatencyMs < SLOW_BACKEND_MS && latencyMs >= SLOW_BACKEND_MS) this.pollsUntilReport = 0;
+      } catch {
+        // Reports are only diagnostics, so a failed write must not affect any lock. The readers notice the silence.
+        this.hasLastWriteFailed = true;
+        this.latenciesMs = [];
+      }
+      this.writeInFlight = undefined;
+    };
+    await (this.writeInFlight = send());
+  }
+
+  /**
+   * The lower of the last two latencies. One slow write does not prove that the backend is slow, because the write may
+   * have waited behind the renewals of thousands of locks.
+   */
+  private get latencyMs(): number | undefined {
+    return this.latenciesMs.length < 2 ? undefined : Math.round(Math.min(...this.latenciesMs));
+  }
+
+  private createReport(processInfo: ProcessInfo, state: ProcessState): ProcessReport {
+    const { clock } = this.source.taskRuntime;
+    const { failedCalls, leaderFailures, losses } = this.history;
+    const now = clock.now();
+    this.pauses = this.pauses.filter(({ endedAt }) => now - endedAt < HISTORY_WINDOW_MS);
+    const recentLosses = losses.filter(({ at }) => now - at < HISTORY_WINDOW_MS).toReversed();
+    const { waiting, holding, holdCount, figures } = this.collectCallers(now);
+    const refusals = this.refusals.list(now, MAX_ENTRIES);
+    const lastPause = this.pauses.at(-1);
+    this.activity.sample(figures);
+    return {
+      version: VERSION,
+      process: processInfo,
+      state,
+      writtenAt: Math.round(clock.wall()),
+      waiting: waiting.slice(0, MAX_ENTRIES),
+      holding,
+      refusals,
+      omitted: {
+        waiting: countOrdinaryWaiters(waiting.slice(MAX_ENTRIES)),
+        holding: holdCount - holding.length,
+        refusals: this.refusals.size - refusals.length,
+      },
+      activity: this.activity.toActivity(now),
+      activeMs: Math.round(this.activePeriod.until - this.activePeriod.since),
+      losses: recentLosses.slice(0, MAX_ENTRIES).map(({ at, ...loss }) => ({ ...loss, agoMs: Math.round(now - at) })),
+      lossCount: recentLosses.filter(({ reason }) => reason !== 'forced').length,
+      pauses: {
+        count: this.pauses.length,
+        longestMs: Math.round(Math.max(0, ...this.pauses.map(({ ms }) => ms))),
+        lastAgoMs: lastPause && Math.round(now - lastPause.endedAt),
+      },
+      lastFailure: failedCalls && describeLastFailure(failedCalls, now),
+      leaderFailures: leaderFailures
+        .filter(({ at }) => now - at < HISTORY_WINDOW_MS)
+        .map(({ at, error, key, ledMs, operation }) => ({
+          key,
+          operation,
+          error: describeError(error),
+          ledMs: Math.round(ledMs),
+          agoMs: Math.round(now - at),
+        })),
+      latencyMs: this.latencyMs,
+    };
+  }
+
+  private collectCallers(now: number): Callers {
+    const waiting: WaitingCaller[] = [];
+    const contended: HoldingCaller[] = [];
+    const leaders: HoldingCaller[] = [];
+    const others: HoldingCaller[] = [];
+    const figures = { held: 0, waiting: 0 };
+    let holdCount = 0;
+    for (const { key, holder, waiters } of this.source.localState.listKeys()) {
+      waiting.push(...collectWaiters(key, waiters, now));
+      for (const { request } of waiters) if (!request.isLeader) figures.waiting += 1;
+      if (holder === undefined) continue;
+      holdCount += 1;
+      if (!key.startsWith(INTERNAL_KEY_PREFIX)) figures.held += 1;
+      const { operation, hasBody, isLeader } = holder.request;
+      const list = waiters.length > 0 || this.refusals.has(key) ? contended : isLeader ? leaders : others;
+      if (list !== contended && list.length === MAX_ENTRIES) continue;
+      list.push({ key, operation, heldMs: Math.round(now - holder.since), hasBody, isLeader });
+    }
+    const getPriority = ({ heldKeys, isLeaderCandidate }: WaitingCaller): number =>
+      heldKeys.length > 0 ? 2 : Number(!isLeaderCandidate);
+    return {
+      waiting: waiting.toSorted((a, b) => getPriority(b) - getPriority(a) || b.waitingMs - a.waitingMs),
+      holding: [...contended.toSorted((a, b) => b.heldMs - a.heldMs), ...leaders, ...others].slice(0, MAX_ENTRIES),
+      holdCount,
+      figures,
+    };
+  }
+}
+
+/**
+ * Returns the waiters of a key that are worth reporting: the first one, and all that hold other keys. Only callers that
+ * have waited for at least `MIN_REPORTED_WAIT_MS` are considered.
+ */
+function collectWaiters(key: string, waiters: LocalKey['waiters'], now: number): WaitingCaller[] {
+  const longWaiters = waiters.filter(({ since }) => now - since >= MIN_REPORTED_WAIT_MS);
+  return longWaiters.flatMap(({ getHeldKeys, since, request }, index) => {
+    // A key that is held with a finite `limit` above 1 may still have room for a waiter.
+    const blocking = getHeldKeys().filter(({ maxHolders }) => maxHolders === 1 || maxHolders === Infinity);
+    const heldKeys = [...new Set(blocking.map((held) => held.key))];
+    if (index > 0 && heldKeys.length === 0) return [];
+    const { operation, isLeader: isLeaderCandidate } = request;
+    const waitingMs = Math.round(now - since);
+    return [{ key, operation, waitingMs, waiterCount: waiters.length, heldKeys, isLeaderCandidate }];
+  });
+}
+
+/** Returns whether a report tells of something that has happened, and is worth keeping after its process has gone. */
+function hasHistory({ lastFailure, leaderFailures, losses, pauses, refusals }: ProcessReport): boolean {
+  return lastFailure !== undefined || leaderFailures.length + losses.length + pauses.count + refusals.length > 0;
+}
+
+function describeLastFailure({ lastAt, lastError }: FailedCalls, now: number): ProcessReport['lastFailure'] {
+  if (now - lastAt >= HISTORY_WINDOW_MS) return undefined;
+  const message = maskUserInfo(getMessageWithoutDocsLink(lastError)).slice(0, MAX_MESSAGE_LENGTH);
+  return { message, agoMs: Math.round(now - lastAt) };
+}

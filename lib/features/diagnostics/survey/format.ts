@@ -1,0 +1,63 @@
+import type { ProcessInfo } from '../../../core/api/process-info.js';
+import { maskUserInfo } from '../../../errors/messages.js';
+import type { ProcessSnapshot } from '../reports/process-report.js';
+
+/** Longer code is truncated, because a key may have hundreds of characters. */
+const MAX_CODE_LENGTH = 120;
+
+/**
+ * Escapes the backticks and the control characters of a text that becomes part of a sentence. The page sets whatever
+ * is between backticks as code, and a terminal obeys control characters.
+ */
+export function escapeText(text: string): string {
+  return text.replace(/[`\p{Cc}\p{Bidi_Control}]/gu, (character) => `\\u{${character.charCodeAt(0).toString(16)}}`);
+}
+
+/**
+ * Formats the message of an error for the end of a sentence, which has its own period. Put a colon before it, because
+ * the command line redacts passwords only after a colon.
+ */
+export function formatReason(message: string): string {
+  return escapeText(maskUserInfo(message)).replace(/\.$/, '');
+}
+
+/** Marks a key, a method, a job or an option as code in a sentence. */
+export function formatAsCode(text: string): string {
+  return `\`${escapeText(text.length > MAX_CODE_LENGTH ? `${text.slice(0, MAX_CODE_LENGTH)}…` : text)}\``;
+}
+
+/** Returns the display name of a process: its host, with its process ID if other processes run on the same host. */
+export function formatProcessName(
+  { application, host, pid }: ProcessInfo,
+  processes: readonly ProcessSnapshot[],
+): string {
+  if (host === undefined) return escapeText(application ?? `process ${pid}`);
+  const isOnlyProcessOnHost = processes.every(({ process: other }) => other.host !== host || other.pid === pid);
+  return escapeText(isOnlyProcessOnHost ? host : `${host} (pid ${pid})`);
+}
+
+/** Names the method and the process of a caller, as far as they are known. */
+export function formatCaller(
+  operation: string | undefined,
+  processInfo: ProcessInfo | undefined,
+  processes: readonly ProcessSnapshot[],
+): string {
+  const name = operation === undefined ? 'A caller' : formatAsCode(operation);
+  return processInfo === undefined ? name : `${name} on ${formatProcessName(processInfo, processes)}`;
+}
+
+/** Formats the planned time of a run, such as `06:00 UTC`. Includes the date unless it is today. */
+export function formatTickTime(tick: number): string {
+  const text = new Date(tick).toISOString();
+  const date = text.slice(0, 10);
+  const time = text.slice(11).replace(/(:00)?\.000Z$|Z$/, '');
+  return `${new Date().toISOString().startsWith(date) ? '' : `${date} `}${time} UTC`;
+}
+
+export function capitalize(text: string): string {
+  return text.slice(0, 1).toUpperCase() + text.slice(1);
+}
+
+export function formatCount(value: number, noun: string): string {
+  return `${value.toLocaleString('en')} ${noun}${value === 1 ? '' : 's'}`;
+}

@@ -1,0 +1,193 @@
+import { formatDuration } from '../../../../errors/messages.js';
+import type { ProcessSnapshot } from '../../reports/process-report.js';
+import { escapeText, formatAsCode, formatCaller, formatCount, formatProcessName } from '../format.js';
+import {
+  findLiveReports,
+  isInSameNamespace,
+  isLive,
+  isLivePeer,
+  isLostByBackend,
+  isSameProcess,
+  isSilent,
+} from '../report-queries.js';
+import type { Snapshot } from '../snapshot.interface.js';
+import { LONG_HOLD_MS } from '../survey.constants.js';
+import type { Problem } from './rule.interface.js';
+
+/** A leader that has lasted this long counts as healthy, even if its predecessor has failed later in its term. */
+const STABLE_TERM_MS = 30_000;
+/** A process that has made calls for this long is likely to get more of them. */
+const BUSY_AFTER_MS = 2_000;
+const SHUTDOWN_REMEDY =
+  'It shut down before the release, so check whether the work has stopped halfway. Increase `drainMs`, and release ' +
+  'locks from `acquire()` in a shutdown hook.';
+const PAUSE_REMEDY =
+  'Look for code that blocks its event loop, such as a large `JSON.parse` or a synchronous call. If there is none, ' +
+  'the machine was paused or has too little CPU time.';
+
+/** Finds processes that were working, and have stopped reporting without a last report. */
+export function detectSilentProcesses({
+  backendError,
+  now,
+  probeError,
+  processes,
+  queues,
+}: Snapshot): readonly Problem[] {
+  // No process can report to a backend that fails, and that failure is a finding already.
+  if (backendError !== undefined || probeError !== undefined) return [];
+  const silent = processes.filter((report) => isInSameNamespace(report) && isSilent(report));
+  return silent.map((report): Problem => {
+    const { ageMs, holding, id, process: processInfo } = report;
+    const problem = { kind: 'silent-process', subject: id, since: now - ageMs };
+    const name = formatProcessName(processInfo, processes);
+    const silenceText = `${name} has been silent for ${formatDuration(ageMs)}`;
+    // A restarted container may have the same host name and process ID. The claims are then those of the new process.
+    const wasReplaced = findLiveReports(processInfo, processes).length > 0;
+    const keys = queues
+      .filter(({ key }) => !wasReplaced && holding.some((caller) => caller.key === key))
+      .filter(
+        ({ isReserved, holderProcesses }) =>
+          !isReserved && holderProcesses.some((holder) => isSameProcess(processInfo, holder)),
+      )
+      .map(({ key }) => key);
+    const [firstKey] = keys;
+    if (firstKey === undefined) {
+      const sentence = wasReplaced
+        ? `${name} ended without a shutdown ${formatDuration(ageMs)} ago, and has been restarted.`
+        : `${silenceText}, although it was using locks.`;
+      const remedy =
+        'It was killed, is paused, or cannot reach the backend, in which case all its locked calls fail. Check its ' +
+        'log, and what its callers have left half done. If a deploy has stopped it, call `enableShutdownHooks()`.';
+      if (wasBusy(report)) return { ...problem, severity: 'warning', agoMs: ageMs, sentence, remedy };
+      const idleRemedy = 'That is normal for a script that has ended, or for a serverless instance between requests.';
+      return { ...problem, severity: 'notice', sentence: `${silenceText}. It held no lock.`, remedy: idleRemedy };
+    }
+    const otherKeysText = keys.length > 1 ? ` and ${formatCount(keys.length - 1, 'other key')}` : '';
+    const sentence = `${silenceText}, and holds ${formatAsCode(firstKey)}${otherKeysText}.`;
+    const remedy =
+      'It is paused, it has died, or its event loop is blocked. Its keys become free when their leases end, ' +
+      'and a process that runs again is told of the loss. Restart it if it does not come back.';
+    return { ...problem, severity: 'critical', sentence, remedy, keys };
+  });
+}
+
+/** Returns whether the silence after this report is likely to fail calls. */
+function wasBusy({ activeMs, holding, waiting }: ProcessSnapshot): boolean {
+  return holding.length + waiting.length > 0 || activeMs >= BUSY_AFTER_MS;
+}
+
+/** Finds processes that have lost locks, unless a loss of data in the backend explains that. */
+export function detectLostLocks({ backend, now, processes }: Snapshot): readonly Problem[] {
+  return processes.filter(isInSameNamespace).flatMap((report) => {
+    const { ageMs, id, lossCount, losses, process: processInfo } = report;
+    // The list may lack the counted losses, because it has a size limit and also contains forced releases.
+    const counted = losses.filter(({ reason }) => reason !== 'forced');
+    // A loss at the close is always the latest, and must not hide an earlier one with another cause.
+    const latest = counted.find(({ reason }) => reason !== 'closed') ?? counted[0];
+    if (lossCount === 0 || (latest !== undefined && isLostByBackend(latest))) return [];
+    const exampleText = latest === undefined ? '' : `, such as that on ${formatAsCode(latest.key)}`;
+    const name = formatProcessName(processInfo, processes);
+    const sentence = `${name} has lost ${formatCount(lossCount, 'lock')} within five minutes${exampleText}.`;
+    const cause =
+      latest?.reason === 'max-hold'
+        ? 'The work has outlasted `maxHoldMs`, so look for what it waits for.'
+        : report.pauses.count > 0
+          ? `It did not run for ${formatDuration(report.pauses.longestMs)}. ${PAUSE_REMEDY}`
+          : `Its leases were not renewed in time, so check its connection to ${backend}.`;
+    const remedy =
+      latest?.reason === 'closed'
+        ? SHUTDOWN_REMEDY
+        : `${cause} Two callers may have worked at the same time, so check what they wrote.`;
+    const since = now - ageMs - (counted.at(-1)?.agoMs ?? 0);
+    const agoMs = ageMs + (counted[0]?.agoMs ?? 0);
+    return { kind: 'lost-locks', severity: 'warning', subject: id, since, agoMs, sentence, remedy };
+  });
+}
+
+/** Finds processes that were paused or had a blocked event loop within the last five minutes, and lost no lock. */
+export function detectPauses({ processes }: Snapshot): readonly Problem[] {
+  const paused = processes.filter(
+    (report) => isInSameNamespace(report) && report.pauses.count > 0 && report.lossCount === 0,
+  );
+  return paused.map(({ ageMs, id, process: processInfo, pauses }) => {
+    const { count: times, lastAgoMs = 0, longestMs } = pauses;
+    const frequencyText = times === 1 ? '' : `, ${times === 2 ? 'twice' : `${times} times`} in five minutes`;
+    const name = formatProcessName(processInfo, processes);
+    const sentence = `${name} did not run for ${formatDuration(longestMs)}${frequencyText}.`;
+    return { kind: 'pause', severity: 'notice', subject: id, agoMs: ageMs + lastAgoMs, sentence, remedy: PAUSE_REMEDY };
+  });
+}
+
+/** Finds keys whose last leader has failed. It is only a notice once a leader has outlasted that one. */
+export function detectFailedLeaders({ processes }: Snapshot): readonly Problem[] {
+  const failures = processes
+    .filter(isInSameNamespace)
+    .flatMap(({ ageMs, leaderFailures, process: processInfo }) =>
+      leaderFailures.map((failure) => ({ ...failure, agoMs: failure.agoMs + ageMs, process: processInfo })),
+    );
+  const latestByKey = new Map(failures.toSorted((a, b) => b.agoMs - a.agoMs).map((each) => [each.key, each]));
+  const leaders = processes.filter(isLivePeer).flatMap(({ holding }) => holding.filter(({ isLeader }) => isLeader));
+  return [...latestByKey.values()].map(({ agoMs, error, key, ledMs, operation, process: processInfo }) => {
+    const hasRecovered = leaders.some(
+      (leader) => leader.key === key && leader.heldMs >= Math.min(ledMs + LONG_HOLD_MS, STABLE_TERM_MS),
+    );
+    const sentence =
+      `${formatCaller(operation, processInfo, processes)} failed as the leader of ${formatAsCode(key)} ` +
+      `${formatDuration(agoMs)} ago, with ${escapeText(error)}.`;
+    const remedy = hasRecovered
+      ? 'The key has a leader again. The log of the process that failed has the error.'
+      : 'No leader has lasted since, so its work is not done. The log of that process has the error.';
+    return {
+      kind: 'failed-leader',
+      severity: hasRecovered ? 'notice' : 'warning',
+      subject: key,
+      agoMs,
+      sentence,
+      remedy,
+    };
+  });
+}
+
+/** Finds replicas of one application that use different namespaces, so that their locks do not exclude each other. */
+export function detectNamespaceMismatch({ processes, self }: Snapshot): readonly Problem[] {
+  const peers = [
+    ...processes.filter(isLivePeer).map((report) => report.process),
+    ...(self === undefined ? [] : [self]),
+  ];
+  // An application may have several lock modules with different namespaces. So a namespace other than the dashboard's
+  // is not a mismatch if some process uses both namespaces.
+  const peerReports = processes.filter((report) => peers.some((peer) => isSameProcess(peer, report.process)));
+  const knownNamespaces = new Set(peerReports.map(({ namespace }) => namespace));
+  return processes.flatMap((report) => {
+    const { id, namespace, process: processInfo } = report;
+    if (namespace === undefined || knownNamespaces.has(namespace) || !isLive(report)) return [];
+    const { application } = processInfo;
+    if (application === undefined || !peers.some((peer) => peer.application === application)) return [];
+    const name = formatProcessName(processInfo, processes);
+    const location = escapeText(namespace);
+    const sentence = `${name} runs ${escapeText(application)}, too, but keeps its locks elsewhere (${location}).`;
+    const remedy =
+      'So it does not exclude the others: both may work on the same thing at once. Give all replicas the same ' +
+      'settings, or another application or environment a name of its own with the option `application`.';
+    return { kind: 'other-namespace', severity: 'critical', subject: id, sentence, remedy };
+  });
+}
+
+/**
+ * Finds incompatible versions of this package that share a namespace. Versions are incompatible if their major versions
+ * differ, or, for 0.x, if their minor versions differ.
+ */
+export function detectVersionMismatch({ processes }: Snapshot): readonly Problem[] {
+  const byVersion = new Map<string | undefined, ProcessSnapshot>();
+  for (const report of processes.filter(isLivePeer)) {
+    const [major, minor] = report.version.split('.');
+    byVersion.set(major === '0' ? `0.${minor}` : major, report);
+  }
+  if (byVersion.size < 2) return [];
+  const versions = [...byVersion.values()].map(
+    ({ process: processInfo, version }) => `${escapeText(version)} on ${formatProcessName(processInfo, processes)}`,
+  );
+  const sentence = `Several versions of nestjs-locked share these locks: ${versions.join(', ')}.`;
+  const remedy = 'They may not understand each other. Finish the deployment, or give one application another prefix.';
+  return [{ kind: 'mixed-versions', severity: 'warning', sentence, remedy }];
+}

@@ -1,0 +1,230 @@
+import type { TickOutcome } from '../../../core/api/lock-event.interface.js';
+import type { ClaimInfo } from '../../../core/api/lock-info.js';
+import { TRAIL_LETTERS } from '../../jobs/records/job-record.js';
+import { BUCKET_COUNT, BUCKET_MS, type FigureName, type ProcessSnapshot } from '../reports/process-report.js';
+import type { CachedQueue } from './cached-queue.js';
+import { compareSeverity } from './diagnosis.js';
+import { formatAsCode, formatCount, formatProcessName } from './format.js';
+import { isOverdue, type JobSnapshot } from './job-runs.js';
+import { findByPrefix } from './key-list.js';
+import type { LockScanner } from './lock-scanner.js';
+import { countWaiters, findReportedHolder, isInSameNamespace, isLive, isSilent } from './report-queries.js';
+import { LONG_HOLD_MS } from './survey.constants.js';
+import type {
+  CallerView,
+  Figure,
+  JobRow,
+  KeyRow,
+  ProcessRow,
+  QueueView,
+  RunView,
+  Verdict,
+  ViewModel,
+} from './survey.interface.js';
+
+const MAX_CLAIMS = 20;
+const MAX_RUNS = 20;
+const OUTCOMES = Object.keys(TRAIL_LETTERS) as readonly TickOutcome[];
+
+/** Sums up the findings and the gaps of all lock services. */
+export function buildVerdict(scanners: readonly LockScanner[]): Verdict {
+  const findings = scanners
+    .flatMap(({ findings: ownFindings, name }) => ownFindings.map((finding) => ({ ...finding, service: name })))
+    .toSorted(compareSeverity);
+  const gaps = scanners.flatMap(({ gaps: ownGaps, name }) =>
+    ownGaps.map((gap) => (scanners.length > 1 ? { ...gap, sentence: `Service ${name}: ${gap.sentence}` } : gap)),
+  );
+  const [worst, ...others] = findings.filter(({ severity }) => severity !== 'notice');
+  if (worst !== undefined) {
+    const state = worst.severity === 'critical' ? 'critical' : 'warning';
+    const subject = worst.job ?? worst.keys[0];
+    const title = `${worst.kind.replaceAll('-', ' ')}${subject === undefined ? '' : ` (${formatAsCode(subject)})`}`;
+    const countText = others.length === 0 ? '1 problem:' : `${formatCount(others.length + 1, 'problem')}. The worst:`;
+    return { state, headline: `${countText} ${title}.`, findings, gaps };
+  }
+  if (gaps.length > 0) {
+    return {
+      state: 'incomplete',
+      headline: 'No problem found so far, but not everything was checked.',
+      findings,
+      gaps,
+    };
+  }
+  if (scanners.some(({ isNamespaceInDoubt }) => isNamespaceInDoubt)) {
+    // The state is 'ok', because an idle application must not fail a probe.
+    const headline = 'Nothing is stored here. The application is idle, or it uses another prefix or table.';
+    return { state: 'ok', headline, findings, gaps };
+  }
+  const keyCount = scanners.reduce((sum, scanner) => sum + scanner.lockedKeys.length, 0);
+  const prefix = scanners.some(({ keyList }) => keyList.isTruncated) ? 'More than ' : '';
+  return {
+    state: 'ok',
+    headline: `Nothing is wrong. ${prefix}${formatCount(keyCount, 'key')} locked.`,
+    findings,
+    gaps,
+  };
+}
+
+/** Adds up the figures in the reports of all processes. */
+export function buildFigures(scanners: readonly LockScanner[]): ViewModel['figures'] {
+  const peers = scanners.flatMap(({ snapshot }) => snapshot.processes.filter(isInSameNamespace));
+  return {
+    held: buildFigure(peers, 'held'),
+    waiting: buildFigure(peers, 'waiting'),
+    refused: buildFigure(peers, 'refused'),
+    failed: buildFigure(peers, 'failed'),
+    lost: buildFigure(peers, 'lost'),
+  };
+}
+
+function buildFigure(peers: readonly ProcessSnapshot[], name: FigureName): Figure {
+  const isLevel = name === 'held' || name === 'waiting';
+  const getPoint = (process: ProcessSnapshot, bucketsAgo: number): number => {
+    const { activity, ageMs } = process;
+    const offset = bucketsAgo - Math.floor((ageMs + activity.newestAgoMs) / BUCKET_MS);
+    if (isLevel && bucketsAgo === 0 && !isLive(process)) return 0;
+    // The last level of a process is valid until its next report.
+    if (offset < 0 && (!isLevel || !isLive(process))) return 0;
+    return activity[name].at(-1 - Math.max(0, offset)) ?? 0;
+  };
+  const points = Array.from({ length: BUCKET_COUNT }, (_, index) =>
+    peers.reduce((sum, process) => sum + getPoint(process, BUCKET_COUNT - 1 - index), 0),
+  );
+  return { value: isLevel ? (points.at(-1) ?? 0) : points.reduce((sum, point) => sum + point, 0), points };
+}
+
+export function buildProcessRows({ name: service, snapshot: { processes } }: LockScanner): ProcessRow[] {
+  return processes.map((report) => {
+    const { ageMs, latencyMs, lossCount, process: processInfo, pauses, namespace, version } = report;
+    return {
+      id: report.id,
+      service,
+      name: formatProcessName(processInfo, processes),
+      application: processInfo.application,
+      version,
+      namespace,
+      ageMs,
+      state: isSilent(report) ? 'silent' : report.state,
+      latencyMs,
+      pauses,
+      lossCount,
+      // Hide the lost keys of processes in other namespaces, because those keys may belong to an application that the
+      // viewer has no access to.
+      losses: namespace === undefined ? report.losses.slice(0, 1) : [],
+    };
+  });
+}
+
+/** Returns one row for each job, sorted by severity and name. */
+export function buildJobRows({ findings, name: service, snapshot: { jobs, now, processes } }: LockScanner): JobRow[] {
+  const findingsByJob = new Map(findings.toReversed().map((finding) => [finding.job, finding]));
+  const rows = jobs.map((jobSnapshot): JobRow => {
+    const { job, lastError, runs, schedule } = jobSnapshot;
+    const finding = findingsByJob.get(job);
+    const failedRun = runs.find(({ id }) => id === lastError?.id);
+    return {
+      service,
+      job,
+      severity: finding?.severity,
+      schedule,
+      nextRunAt: jobSnapshot.nextTick,
+      isOverdue: isOverdue(jobSnapshot, now),
+      runs: buildRunViews(jobSnapshot, processes),
+      error: lastError && failedRun && { text: lastError.text, tick: failedRun.tick },
+      blockedKey: finding?.keys[0],
+    };
+  });
+  return rows.toSorted(compareSeverity);
+}
+
+function buildRunViews({ runs, trail = '' }: JobSnapshot, processes: readonly ProcessSnapshot[]): RunView[] {
+  const latest = runs
+    .filter(({ isInTrail }) => !isInTrail)
+    .map(({ gap, outcome, process: processInfo, ranMs, tick }) => ({
+      outcome,
+      tick,
+      count: gap?.count,
+      ranMs,
+      process: processInfo && formatProcessName(processInfo, processes),
+    }));
+  const older = Array.from(trail, (letter) => ({
+    outcome: OUTCOMES.find((outcome) => TRAIL_LETTERS[outcome] === letter) ?? 'unknown',
+  }));
+  return [...latest, ...older].slice(0, MAX_RUNS).toReversed();
+}
+
+/**
+ * Returns the number of locked keys with the prefix, and up to `limit` of them: first the keys in trouble, and then the
+ * others in ascending order.
+ */
+export function buildKeyRows(
+  scanner: LockScanner,
+  prefix: string,
+  limit: number,
+): { rows: KeyRow[]; matching: number } {
+  const { lockedKeys, snapshot } = scanner;
+  const watchedKeys = snapshot.queues
+    .filter(({ claim, key, waiters }) => key.startsWith(prefix) && (claim !== undefined || waiters > 0))
+    .map(({ key }) => key);
+  // The list of keys may lack a watched key, because it may be a few seconds older than the queues.
+  const unlistedKeys = watchedKeys.filter((key) => findByPrefix(lockedKeys, key)[0] !== key);
+  const listedKeys = findByPrefix(lockedKeys, prefix);
+  const rows = [...new Set([...watchedKeys, ...listedKeys.slice(0, limit)])].map((key) => buildKeyRow(scanner, key));
+  return { rows: rows.toSorted(compareKeyRows).slice(0, limit), matching: listedKeys.length + unlistedKeys.length };
+}
+
+/** Sorts keys by severity, by the number of waiting and refused callers, and by name. */
+export function compareKeyRows(a: KeyRow, b: KeyRow): number {
+  return compareSeverity(a, b) || b.waiters + b.refused - a.waiters - a.refused || (a.key < b.key ? -1 : 1);
+}
+
+function buildKeyRow(scanner: LockScanner, key: string): KeyRow {
+  const queue = scanner.queues.get(key);
+  const finding = scanner.findingsByKey.get(key);
+  return {
+    service: scanner.name,
+    key,
+    severity: finding?.severity,
+    isHanging: finding?.isHanging ?? false,
+    waiters: countWaiters(key, scanner.snapshot),
+    refused: scanner.refusalsByKey.get(key)?.count ?? 0,
+    holder: queue?.holders[0] && buildCallerView(scanner, queue, queue.holders[0]),
+  };
+}
+
+/** Returns a key with its first `MAX_CLAIMS` claims, or undefined if the key has not been read. */
+export function buildQueueView(scanner: LockScanner, key: string): QueueView | undefined {
+  const queue = scanner.queues.get(key);
+  if (queue === undefined) return undefined;
+  const claims = [...queue.holders, ...queue.waiters].slice(0, MAX_CLAIMS);
+  return { ...buildKeyRow(scanner, key), claims: claims.map((claim) => buildCallerView(scanner, queue, claim)) };
+}
+
+/** Describes a claim of the queue, with the help of the process reports. */
+export function buildCallerView(scanner: LockScanner, queue: CachedQueue, claim: ClaimInfo): CallerView {
+  const { processes } = scanner.snapshot;
+  const { heldSince, holders, key } = queue;
+  const { leaseLeftMs, process: processInfo, reservation, since } = claim;
+  const isHolder = holders.includes(claim);
+  const isLock = isHolder && reservation === undefined;
+  // Prefer the process report, which names the current holder. The claim names only the caller that created it, but the
+  // lock may have been handed off to another caller since then.
+  const reported = isLock ? findReportedHolder(key, processInfo, processes) : undefined;
+  const claimAgeMs = since && Math.max(0, Date.now() - since.getTime());
+  const ownDurationMs = isLock && claim === holders[0] ? Math.round(performance.now() - heldSince) : claimAgeMs;
+  const durationMs = reported?.heldMs ?? ownDurationMs;
+  const isLeader = reported?.isLeader ?? false;
+  const mayHang = (durationMs ?? 0) >= LONG_HOLD_MS || scanner.findingsByKey.get(key)?.isHanging === true;
+  return {
+    claim: claim.claim,
+    process: processInfo && formatProcessName(processInfo, processes),
+    operation: reported?.operation ?? processInfo?.operation,
+    durationMs,
+    isHolder,
+    isLeader,
+    canRelease: isLock && !isLeader && mayHang,
+    leaseLeftMs: leaseLeftMs === Infinity ? null : leaseLeftMs,
+    token: claim.fencingToken,
+    reservation: reservation && { owner: reservation.owner, expiresAt: reservation.expiresAt.getTime() },
+  };
+}

@@ -1,0 +1,51 @@
+import { setTimeout as delay } from 'node:timers/promises';
+import { Logger } from '@nestjs/common';
+import { INTERNALS } from '../../../core/api/internals.js';
+import { LockManager } from '../../../core/lock-manager.js';
+import { runUnlessBusy } from '../../../invocation/run-unless-busy.js';
+import { type Run, SHUTDOWN_DELAY_MS } from '../engine/job.js';
+import { SkipMonitor } from '../engine/skip-monitor.js';
+import { jobOperations } from '../records/job-operations.js';
+import { GRACE_PERIOD_MS } from '../records/job-record.js';
+
+const logger = new Logger('LockModule');
+
+/** Skips a run of a job while an earlier run is still in progress on any replica. */
+export class OverlapGuard {
+  private readonly skipMonitor: SkipMonitor;
+
+  /** @param job The name of the job in the log and in events. */
+  constructor(
+    private readonly locks: LockManager,
+    private readonly key: string,
+    private readonly operation: string,
+    job = key,
+  ) {
+    this.skipMonitor = new SkipMonitor(locks, { name: job, operation }, logger);
+    jobOperations.add(operation);
+  }
+
+  /**
+   * Runs `body` under the lock of the key, or reports a skip if the lock is busy.
+   *
+   * @param run The run of the tick that the call belongs to, or undefined if it belongs to no tick of this job.
+   */
+  async run(body: () => unknown, run: Run | undefined): Promise<unknown> {
+    const { locks, operation } = this;
+    const keys = [this.key];
+    // A call that already holds a lock does not wait, because a tick that this replica has won must run.
+    if (locks.isClosing && LockManager.current() === undefined) {
+      await delay(SHUTDOWN_DELAY_MS);
+      if (locks.isClosed) return undefined;
+    }
+    const options = { operation, waitMs: 0, backendTimeoutMs: GRACE_PERIOD_MS };
+    return runUnlessBusy({ locks, keys, options, onBusy: () => this.reportSkip(run) }, body);
+  }
+
+  private async reportSkip(run: Run | undefined): Promise<void> {
+    const runtime = this.locks[INTERNALS].taskRuntime;
+    run?.markSkipped();
+    const [holder] = await runtime.withTimeout(() => runtime.backend.inspect(this.key)).catch(() => []);
+    this.skipMonitor.reportSkip(run, holder);
+  }
+}

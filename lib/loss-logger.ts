@@ -1,0 +1,81 @@
+// These are the real timers. With fake ones, a test that runs all of its timers would see those of this class.
+import { setImmediate, setTimeout } from 'node:timers';
+import { Logger } from '@nestjs/common';
+import type { LockObserver, Loss } from './core/api/lock-observer.interface.js';
+import { describeLeaseExpiry, LockLostError } from './errors/lock-lost.error.js';
+import { quote, withDocsLink } from './errors/messages.js';
+
+/** The shortest time between two warnings about losses. */
+const LOG_INTERVAL_MS = 500;
+/** How many keys a warning about the shutdown names. */
+const MAX_LOGGED_KEYS = 20;
+const ACQUIRE_ADVICE = 'If a lock from acquire() lasts as long as the application, release it in a shutdown hook.';
+
+const logger = new Logger('LockService');
+
+/** Logs the locks that a lock service has lost, and those that delay its shutdown. */
+export class LossLogger implements LockObserver {
+  private readonly losses: Loss[] = [];
+  private isWaiting = false;
+
+  /** @param leaseOption See `LockBackend.leaseOption`. */
+  constructor(private readonly leaseOption: string | undefined) {}
+
+  onLost(loss: Loss): void {
+    this.losses.push(loss);
+    if (this.isWaiting) return;
+    this.isWaiting = true;
+    setImmediate(() => this.logUntilQuiet());
+  }
+
+  onOverdue(keys: readonly string[]): void {
+    logger.warn(
+      `drainMs is over, and the shutdown continues while these locks are held: ${formatKeys(keys)}. They are renewed ` +
+        `until their code releases them, or until the last shutdown hook has run. ${ACQUIRE_ADVICE}`,
+    );
+  }
+
+  onStopping(): void {
+    this.logLosses();
+  }
+
+  private logUntilQuiet(): void {
+    this.isWaiting = this.losses.length > 0;
+    if (this.isWaiting) setTimeout(() => this.logUntilQuiet(), LOG_INTERVAL_MS).unref();
+    this.logLosses();
+  }
+
+  private logLosses(): void {
+    const losses = this.losses.splice(0);
+    const abandoned = losses.filter(({ reason }) => reason === 'closed');
+    const [first, ...others] = losses.filter(({ reason }) => reason !== 'closed');
+    if (first !== undefined) logger.warn(formatLossWarning(first, others.length, this.leaseOption));
+    if (abandoned.length > 0) logger.warn(formatShutdownWarning(abandoned));
+  }
+}
+
+/**
+ * Returns one log message that explains the first loss and counts the others, because a process may lose thousands of
+ * locks at once after a pause.
+ */
+function formatLossWarning(first: Loss, otherCount: number, leaseOption: string | undefined): string {
+  const { key, reason, operation } = first;
+  const description = reason === 'lease-expired' ? describeLeaseExpiry(first, leaseOption) : undefined;
+  const { message } = new LockLostError(key, reason, description);
+  const suffix = otherCount === 0 ? '' : ` Other locks that were lost at the same time: ${otherCount}.`;
+  return `${operation === undefined ? '' : `${operation}: `}${message}${suffix}`;
+}
+
+function formatShutdownWarning(losses: readonly Loss[]): string {
+  const text =
+    `The application has closed while these locks were held, so they are lost: ${formatKeys(losses.map(({ key }) => key))}. ` +
+    'On a shared backend, their keys stay locked until their leases end. To let a method finish, increase drainMs. ' +
+    ACQUIRE_ADVICE;
+  return withDocsLink(text, 'closed');
+}
+
+function formatKeys(keys: readonly string[]): string {
+  const distinct = [...new Set(keys)];
+  const list = distinct.slice(0, MAX_LOGGED_KEYS).map(quote).join(', ');
+  return distinct.length > MAX_LOGGED_KEYS ? `${list} and ${distinct.length - MAX_LOGGED_KEYS} more` : list;
+}

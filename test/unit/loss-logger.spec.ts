@@ -1,0 +1,45 @@
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
+import { Logger } from '@nestjs/common';
+import { LockService } from '../../lib/lock.service.js';
+import { TestCluster, trackPromise } from '../support/test-cluster.js';
+import { until } from '../support/until.js';
+import { flushPromises } from '../support/virtual-clock.js';
+
+const LEASE = 1_000;
+
+describe('a lock service without LockModule', () => {
+  let world: TestCluster;
+  let locks: LockService;
+  let lines: string[];
+  beforeEach(() => {
+    world = new TestCluster();
+    locks = new LockService({ backend: world.memory, leaseMs: LEASE }, { clock: world.clock, random: world.random });
+    lines = [];
+    jest.spyOn(Logger.prototype, 'warn').mockImplementation((line) => void lines.push(String(line)));
+  });
+  afterEach(() => void jest.restoreAllMocks());
+
+  it('logs the locks that a pause has cost in one line, at once, and a later loss in another', async () => {
+    for (const key of ['a', 'b', 'c']) await locks.acquire(key, { operation: 'A.a' });
+    world.clock.stall(12_000);
+    await world.clock.advance(0);
+    await nextTurn();
+    expect(lines).toEqual([expect.stringMatching(/^A\.a: Lock "a" was lost: this process did not run for .*: 2\.$/)]);
+    await locks.acquire('d', { maxHoldMs: 1 });
+    await world.clock.advance(1);
+    await until('the second loss is logged', () => lines.length === 2);
+    expect(lines[1]).toMatch(/^Lock "d" was lost/);
+  });
+
+  it('logs a lock that the backend loses while the service closes', async () => {
+    const call = trackPromise(locks.run('k', () => world.after(5 * LEASE)));
+    await flushPromises();
+    const closing = locks.close();
+    await world.dropQueue('k');
+    await world.clock.advance(5 * LEASE);
+    await Promise.all([closing, world.clock.advance(20 * LEASE)]);
+    expect(call.error).toMatchObject({ code: 'LOCK_LOST' });
+    expect(lines).toEqual([expect.stringContaining('was lost')]);
+  });
+});
