@@ -87,7 +87,10 @@ const LAYERS = [
     ['*', 'decorators', 'interop', 'scheduling'].map((name) => `features/jobs/${name}`),
     [...LOCK, inLib('features/jobs'), packages('cron')],
   ],
-  [['features/transactions/discovery'], [...LOCK, inLib('features/transactions/*')]],
+  [
+    ['features/transactions/discovery', 'features/transactions/interop'],
+    [...LOCK, inLib('features/transactions/*')],
+  ],
   [['features/diagnostics/*'], [...SERVICE, REPORTS]],
   [['features/dashboard'], [...SERVICE, REPORTS, inLib('features/diagnostics')]],
   [['features/integrations/opentelemetry'], [...SERVICE, REPORTS, packages('@opentelemetry/api')]],

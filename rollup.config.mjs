@@ -12,7 +12,7 @@ const SHARED_CHUNKS = {
   diagnostics: /^(diagnostics\/reports|jobs\/records)\//,
   'transaction-context': /^transactions\/(transaction-context|noop-transactions)\./,
   memory: /^backends\/memory\//,
-  nest: /^((?!index|validate)[^/]+$|diagnostics\/[^/]+$|(decorators|discovery|filters|interceptors|interop|invocation|jobs|shutdown|transactions\/discovery)\/)/,
+  nest: /^((?!index|validate)[^/]+$|diagnostics\/[^/]+$|(decorators|discovery|filters|interceptors|interop|invocation|jobs|shutdown|transactions\/(discovery|interop))\/)/,
   survey: /^diagnostics\/survey\//,
 };
 /** The relative path of an import in a declaration file. */

@@ -1,4 +1,4 @@
-// node --import <this file>, after test/support/typescript.mjs: resolves `nestjs-locked` to the built package.
+// node --import <this file>, after test/support/processes/typescript.mjs: resolves `nestjs-locked` to the built package.
 import { readFileSync } from 'node:fs';
 import { register } from 'node:module';
 import { isMainThread } from 'node:worker_threads';

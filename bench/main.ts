@@ -1,7 +1,7 @@
 // npm run bench [-- --quick] [--only NAME] [--redis URL]: `run.mjs` starts this file.
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
-import { startRedisServer } from '../test/support/redis-server.js';
+import { startRedisServer } from '../test/support/servers/redis-server.js';
 import { describeRun, renderSection, type Scenario, writeSection } from './page.js';
 import { reportProgress } from './report-progress.js';
 import { type RunSettings } from './rounds.js';

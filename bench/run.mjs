@@ -13,7 +13,9 @@ const root = dirname(import.meta.dirname);
 // a second if they are installed.
 const install = 'npm install --ignore-scripts --no-audit --no-fund --no-save --prefer-offline --loglevel=error';
 run(install, [], { cwd: join(import.meta.dirname, 'peers'), shell: true, stdio: ['ignore', 'ignore', 'inherit'] });
-const hooks = ['test/support/typescript.mjs', 'bench/built.mjs'].map((path) => pathToFileURL(join(root, path)).href);
+const hooks = ['test/support/processes/typescript.mjs', 'bench/built.mjs'].map(
+  (path) => pathToFileURL(join(root, path)).href,
+);
 run(process.execPath, [
   '--expose-gc',
   '--disable-warning=ExperimentalWarning',

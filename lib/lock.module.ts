@@ -30,7 +30,7 @@ import { RunningCallsService } from './shutdown/running-calls.service.js';
 import { assertOptionsObject, validateOptions } from './utils/validate-options.js';
 import { validateAsyncOptions } from './validate-async-options.util.js';
 
-// Apart from the entry points and `testing`, only this file imports the features. It wires them in here.
+// #region The features. No other file of the lock imports them.
 setAfterCommitLogger(new Logger('LockService'));
 MockSubstitute.useTransactions(noopTransactions);
 
@@ -49,6 +49,7 @@ function addFeatures(module: DynamicModule, name: string | undefined): DynamicMo
     exports: [...(module.exports ?? []), JobScheduler],
   };
 }
+// #endregion
 
 /** Provides one instance of a class for each application, even if a lazy module makes Nest create it again. */
 function provideClassOnce<T>(type: Type<T>, inject: InjectionToken[]): Provider {

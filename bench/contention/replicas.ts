@@ -1,5 +1,5 @@
 import { join } from 'node:path';
-import { TcpProxy } from '../../test/support/tcp-proxy.js';
+import { TcpProxy } from '../../test/support/proxies/tcp-proxy.js';
 import { Subprocess } from '../subprocess.js';
 import type { Callers } from './callers.js';
 import type { DatabaseContender } from './setups.js';

@@ -1,7 +1,7 @@
-import { startMariaDb } from '../../test/support/mariadb-server.js';
-import { startMongoDb } from '../../test/support/mongodb-server.js';
-import { startPostgres } from '../../test/support/postgres-server.js';
-import { startRedisServer } from '../../test/support/redis-server.js';
+import { startMariaDb } from '../../test/support/servers/mariadb-server.js';
+import { startMongoDb } from '../../test/support/servers/mongodb-server.js';
+import { startPostgres } from '../../test/support/servers/postgres-server.js';
+import { startRedisServer } from '../../test/support/servers/redis-server.js';
 import { MONGODB_VERSION } from '../../tools/requirements.mjs';
 import { POLL_MS } from '../contenders/contender.js';
 import { HOLD_MS } from '../contention/callers.js';

@@ -1,7 +1,7 @@
-import { startMariaDb } from '../../test/support/mariadb-server.js';
-import { startMongoDb } from '../../test/support/mongodb-server.js';
+import { startMariaDb } from '../../test/support/servers/mariadb-server.js';
+import { startMongoDb } from '../../test/support/servers/mongodb-server.js';
+import { startPostgres } from '../../test/support/servers/postgres-server.js';
 import { MONGODB_VERSION } from '../../tools/requirements.mjs';
-import { startPostgres } from '../../test/support/postgres-server.js';
 import { createHttpSection } from '../http/create-http-section.js';
 import { measureApplications } from '../http/measure-applications.js';
 import type { HttpContender } from '../http/setups.js';

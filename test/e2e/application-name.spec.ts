@@ -4,7 +4,7 @@ import { dirname, join } from 'node:path';
 import { afterAll, describe, expect, it, jest } from '@jest/globals';
 import { LockModule, LockService } from 'nestjs-locked';
 import { findApplicationName } from '../../lib/discovery/application-name.util.js';
-import { startApp } from '../support/apps.js';
+import { startApp } from '../support/applications/apps.js';
 
 const root = mkdtempSync(join(tmpdir(), 'application-name-'));
 afterAll(() => rmSync(root, { recursive: true }));

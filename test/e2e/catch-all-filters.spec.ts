@@ -26,7 +26,7 @@ import {
   LockNotAcquiredError,
 } from 'nestjs-locked';
 import { throwError } from 'rxjs';
-import { captureError, LogCollector } from '../support/apps.js';
+import { captureError, LogCollector } from '../support/applications/apps.js';
 import { PLATFORMS, startApp } from './dashboard/applications.js';
 
 @Controller()

@@ -16,7 +16,7 @@ import {
   WithoutOverlapping,
 } from 'nestjs-locked';
 import { MemoryBackend } from 'nestjs-locked/memory';
-import { captureError, closeApp, CriticalSection, LogCollector, startApp } from '../support/apps.js';
+import { captureError, closeApp, CriticalSection, LogCollector, startApp } from '../support/applications/apps.js';
 
 describe('a module with LockModule whose providers Nest creates again', () => {
   it('keeps one backend and one lock service for each application, and closes the backend', async () => {

@@ -30,7 +30,7 @@ import {
   startAppWith,
   startHttpApp,
   until,
-} from '../support/apps.js';
+} from '../support/applications/apps.js';
 
 let section: CriticalSection;
 beforeEach(() => void (section = new CriticalSection()));

@@ -29,7 +29,7 @@ import {
   startHttpApp,
   freezeTime,
   until,
-} from '../support/apps.js';
+} from '../support/applications/apps.js';
 
 /** A backend in memory that fails as if it had a server which cannot be reached. */
 class UnreachableBackend extends MemoryBackend {

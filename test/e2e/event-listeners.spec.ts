@@ -23,7 +23,15 @@ import { map, type Observable } from 'rxjs';
 import { WebSocket } from 'ws';
 import { Locked, LockModule, LockService, WithoutOverlapping } from 'nestjs-locked';
 import { LobbyGateway } from '../../docs/snippets/locking/lobby.gateway.js';
-import { captureError, createApp, flushEventLoop, closeApp, LogCollector, startApp, until } from '../support/apps.js';
+import {
+  captureError,
+  createApp,
+  flushEventLoop,
+  closeApp,
+  LogCollector,
+  startApp,
+  until,
+} from '../support/applications/apps.js';
 
 const done: string[] = [];
 

@@ -12,7 +12,7 @@ import {
   OnOneInstance,
   WithoutOverlapping,
 } from 'nestjs-locked';
-import { createApp, getStartupProblems, LogCollector, startApp } from '../support/apps.js';
+import { createApp, getStartupProblems, LogCollector, startApp } from '../support/applications/apps.js';
 
 let steps: string[];
 let log: LogCollector;

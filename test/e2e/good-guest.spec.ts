@@ -36,7 +36,7 @@ import {
   LogCollector,
   startApp,
   until,
-} from '../support/apps.js';
+} from '../support/applications/apps.js';
 
 const apps: INestApplication[] = [];
 afterEach(async () => void (await Promise.all(apps.splice(0).map(closeApp))));

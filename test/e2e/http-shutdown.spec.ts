@@ -9,8 +9,8 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { connect as connectTls } from 'node:tls';
 import { beforeEach, expect, it, jest } from '@jest/globals';
 import { HttpDrainer } from '../../lib/shutdown/http-drainer.js';
-import { advanceSeconds, freezeTime, until } from '../support/apps.js';
-import { createCertificates } from '../support/certificates.js';
+import { advanceSeconds, freezeTime, until } from '../support/applications/apps.js';
+import { createCertificates } from '../support/servers/certificates.js';
 
 // The shutdown polls with real timers, but reads its deadlines from the clock, which only the tests move.
 beforeEach(freezeTime);

@@ -35,7 +35,7 @@ import {
   held,
   LogCollector,
   until,
-} from '../support/apps.js';
+} from '../support/applications/apps.js';
 
 const instrument = createObserveModule().ObserveInstrument!;
 let app: INestApplication;

@@ -32,7 +32,7 @@ import {
   CriticalSection,
   startHttpApp,
   until,
-} from '../support/apps.js';
+} from '../support/applications/apps.js';
 
 interface UserRequest {
   user?: string;
@@ -261,8 +261,15 @@ it('holds the lock until a promise that an inner interceptor emits has settled',
   expect(await getQueueCounts(client.app.get(LockService), 'cart')).toEqual(emptyQueue);
 });
 
-it('handles the rejection of an emitted promise that waits behind another one', async () => {
-  const emitTwo: NestInterceptor = { intercept: () => of(flushEventLoop(), Promise.reject(new ConflictException())) };
+it('keeps the lock for an emitted promise that waits behind a rejected one', async () => {
+  const section = new CriticalSection();
+  const emitTwo: NestInterceptor = {
+    intercept: () =>
+      of(
+        flushEventLoop().then(() => Promise.reject(new ConflictException())),
+        section.run(),
+      ),
+  };
 
   @Controller()
   class Carts {
@@ -271,7 +278,11 @@ it('handles the rejection of an emitted promise that waits behind another one', 
     find(): void {}
   }
   const client = await startHttpApp({ imports: [LockModule.forRoot()], controllers: [Carts] });
+  const locks = client.app.get(LockService);
   expect((await client('/')).status).toBe(409);
+  expect(await getQueueCounts(locks, 'cart')).toMatchObject({ holders: 1 });
+  section.open();
+  await until(async () => (await getQueueCounts(locks, 'cart')).holders === 0);
 });
 
 describe('the disconnection of an HTTP client', () => {

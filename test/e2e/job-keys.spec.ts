@@ -2,7 +2,7 @@ import { beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { applyDecorators, Injectable } from '@nestjs/common';
 import { Cron, ScheduleModule } from '@nestjs/schedule';
 import { Locked, LockModule, LockService, OnOneInstance, WithoutOverlapping } from 'nestjs-locked';
-import { getStartupProblems, startApp } from '../support/apps.js';
+import { getStartupProblems, startApp } from '../support/applications/apps.js';
 
 /** The innermost key that each run has held. */
 let runs: (string | undefined)[];

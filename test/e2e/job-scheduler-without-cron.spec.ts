@@ -1,6 +1,6 @@
 import { describe, expect, it, jest } from '@jest/globals';
 import { JobScheduler, LockModule } from 'nestjs-locked';
-import { startApp } from '../support/apps.js';
+import { startApp } from '../support/applications/apps.js';
 
 jest.unstable_mockModule('cron', () => {
   throw new Error("Cannot find package 'cron'");

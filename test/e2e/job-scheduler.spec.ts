@@ -13,7 +13,7 @@ import {
   type ScheduledJobOptions,
 } from 'nestjs-locked';
 import { MemoryBackend } from 'nestjs-locked/memory';
-import { captureError, CriticalSection, LogCollector, startApp } from '../support/apps.js';
+import { captureError, CriticalSection, LogCollector, startApp } from '../support/applications/apps.js';
 
 const SECOND = 1_000;
 const MINUTE = 60_000;

@@ -14,8 +14,8 @@ import { type BackendClaim, type ClaimRequest } from 'nestjs-locked/backend';
 import { currentTick, LeaderElection, LockModule, LockService, OnOneInstance, WithoutOverlapping } from 'nestjs-locked';
 import { MemoryBackend } from 'nestjs-locked/memory';
 import { attachLockService, NoopLockService } from 'nestjs-locked/testing';
-import { LogCollector, CriticalSection, getStartupProblems, startApp } from '../support/apps.js';
-import { cacheCronDates } from '../support/cron-cache.js';
+import { LogCollector, CriticalSection, getStartupProblems, startApp } from '../support/applications/apps.js';
+import { cacheCronDates } from '../support/time/cron-cache.js';
 
 const DAY_MS = 86_400_000;
 

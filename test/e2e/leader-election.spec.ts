@@ -4,7 +4,7 @@ import { Injectable, type Type } from '@nestjs/common';
 import { LeaderElection, type Lock, LockModule, type OnLeadershipAcquired, type OnLeadershipLost } from 'nestjs-locked';
 import { MemoryBackend } from 'nestjs-locked/memory';
 import { TestingBackend } from 'nestjs-locked/testing';
-import { flushEventLoop, LogCollector, startApp, until } from '../support/apps.js';
+import { flushEventLoop, LogCollector, startApp, until } from '../support/applications/apps.js';
 
 let steps: string[] = [];
 beforeEach(() => {

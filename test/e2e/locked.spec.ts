@@ -30,7 +30,7 @@ import {
   CriticalSection,
   startApp,
   startAppWith,
-} from '../support/apps.js';
+} from '../support/applications/apps.js';
 
 class Dto {}
 

@@ -16,12 +16,12 @@ import {
 import type { RecordStore } from 'nestjs-locked/backend';
 import { MemoryBackend } from 'nestjs-locked/memory';
 import { attachLockService } from 'nestjs-locked/testing';
-import { INTERNALS } from '../../lib/core/api/internals.js';
 import { NightlyImportService } from '../../docs/snippets/nightly-import/nightly-import.service.js';
 import { OrdersRepository } from '../../docs/snippets/nightly-import/orders.repository.js';
-import { FaultyNetwork } from '../support/test-cluster.js';
-import { createApp, LogCollector } from '../support/apps.js';
-import { cacheCronDates } from '../support/cron-cache.js';
+import { INTERNALS } from '../../lib/core/api/internals.js';
+import { createApp, LogCollector } from '../support/applications/apps.js';
+import { FaultyNetwork } from '../support/backends/test-cluster.js';
+import { cacheCronDates } from '../support/time/cron-cache.js';
 
 const SECOND = 1_000;
 const MINUTE = 60_000;

@@ -40,7 +40,7 @@ import {
   startApp,
   startHttpApp,
   until,
-} from '../support/apps.js';
+} from '../support/applications/apps.js';
 
 /** A backend in memory with a name of its own. Counts how often it was closed. */
 class NamedBackend extends MemoryBackend {

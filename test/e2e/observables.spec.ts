@@ -27,8 +27,8 @@ import {
   startAppWith,
   freezeTime,
   until,
-} from '../support/apps.js';
-import { trackPromise } from '../support/test-cluster.js';
+} from '../support/applications/apps.js';
+import { trackPromise } from '../support/backends/test-cluster.js';
 
 let source: () => Observable<unknown> = () => EMPTY;
 let calls = 0;

@@ -3,8 +3,8 @@ import { Controller, Get, Injectable, UseInterceptors } from '@nestjs/common';
 import { Locked, LockInterceptor, LockModule, LockService, WithoutOverlapping } from 'nestjs-locked';
 import { MemoryBackend } from 'nestjs-locked/memory';
 import { LockTelemetryModule } from 'nestjs-locked/opentelemetry';
-import { flushEventLoop, startHttpApp, startApp } from '../support/apps.js';
-import { Telemetry } from '../support/telemetry.js';
+import { flushEventLoop, startHttpApp, startApp } from '../support/applications/apps.js';
+import { Telemetry } from '../support/applications/telemetry.js';
 
 @Injectable()
 class Orders {

@@ -11,7 +11,7 @@ import {
 } from 'nestjs-locked';
 import { LockDashboardModule } from 'nestjs-locked/dashboard';
 import { RedisBackend } from 'nestjs-locked/redis';
-import { captureError, getQueueCounts, startApp, startAppWith, until } from '../support/apps.js';
+import { captureError, getQueueCounts, startApp, startAppWith, until } from '../support/applications/apps.js';
 
 let received: LockBusyContext[] = [];
 let ran = 0;

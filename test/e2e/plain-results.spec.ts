@@ -1,7 +1,7 @@
 import { expect, it } from '@jest/globals';
 import { Controller, Get, Injectable, UseInterceptors } from '@nestjs/common';
 import { Locked, LockInterceptor, LockModule, LockService, type TransactionRunner } from 'nestjs-locked';
-import { emptyQueue, getQueueCounts, startAppWith, startHttpApp } from '../support/apps.js';
+import { emptyQueue, getQueueCounts, startAppWith, startHttpApp } from '../support/applications/apps.js';
 
 /** RxJS takes an object with `schedule` for a scheduler. */
 class Campaign {

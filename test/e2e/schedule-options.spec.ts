@@ -14,8 +14,8 @@ import {
   WithoutOverlapping,
 } from 'nestjs-locked';
 import { MemoryBackend } from 'nestjs-locked/memory';
-import { createApp, LogCollector } from '../support/apps.js';
-import { cacheCronDates } from '../support/cron-cache.js';
+import { createApp, LogCollector } from '../support/applications/apps.js';
+import { cacheCronDates } from '../support/time/cron-cache.js';
 
 const SECOND = 1_000;
 const MINUTE = 60_000;

@@ -5,8 +5,8 @@ import type { CronJob } from 'cron';
 import { currentTick, LockModule, OnOneInstance } from 'nestjs-locked';
 import { MemoryBackend } from 'nestjs-locked/memory';
 import { SeededRandom } from '../simulation/kernel/seeded-random.js';
-import { LogCollector, startApp } from '../support/apps.js';
-import { cacheCronDates } from '../support/cron-cache.js';
+import { LogCollector, startApp } from '../support/applications/apps.js';
+import { cacheCronDates } from '../support/time/cron-cache.js';
 
 const SECOND = 1_000;
 const START = Date.parse('2026-12-24T06:00:00.500Z');

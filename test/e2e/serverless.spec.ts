@@ -2,7 +2,7 @@ import { configure } from '@codegenie/serverless-express';
 import { expect, it } from '@jest/globals';
 import { Controller, Get, StreamableFile, UseInterceptors } from '@nestjs/common';
 import { Locked, LockInterceptor, LockModule, LockService } from 'nestjs-locked';
-import { startApp } from '../support/apps.js';
+import { startApp } from '../support/applications/apps.js';
 
 @Controller()
 class Orders {

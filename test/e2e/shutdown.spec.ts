@@ -8,7 +8,7 @@ import { ExpressAdapter } from '@nestjs/platform-express';
 import { FastifyAdapter } from '@nestjs/platform-fastify';
 import { LockInterceptor, LockModule, type LockModuleOptions, LockService } from 'nestjs-locked';
 import { TestingBackend } from 'nestjs-locked/testing';
-import { CriticalSection, flushEventLoop, getQueueCounts, LogCollector, until } from '../support/apps.js';
+import { CriticalSection, flushEventLoop, getQueueCounts, LogCollector, until } from '../support/applications/apps.js';
 
 describe.each([
   ['Express', () => new ExpressAdapter()],

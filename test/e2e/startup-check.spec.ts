@@ -22,7 +22,7 @@ import {
   getStartupProblems,
   startApp,
   freezeTime,
-} from '../support/apps.js';
+} from '../support/applications/apps.js';
 
 const problems = (metadata: ModuleMetadata): Promise<string[]> => getStartupProblems(withLocks(metadata));
 

@@ -1,7 +1,7 @@
 import { Injectable, type Type } from '@nestjs/common';
 import { describe, expect, it, jest } from '@jest/globals';
 import { Locked, LockModule } from 'nestjs-locked';
-import { startApp } from '../support/apps.js';
+import { startApp } from '../support/applications/apps.js';
 
 describe('the startup of an application with locks', () => {
   @Injectable()

@@ -28,7 +28,7 @@ import {
   startApp,
   startAppWith,
   until,
-} from '../support/apps.js';
+} from '../support/applications/apps.js';
 
 const keyNow = (): string | undefined => LockService.current()?.key;
 

@@ -14,7 +14,7 @@ import {
   type TransactionRunner,
   WithoutOverlapping,
 } from 'nestjs-locked';
-import { LogCollector, getStartupProblems, startHttpApp, startApp } from '../support/apps.js';
+import { LogCollector, getStartupProblems, startHttpApp, startApp } from '../support/applications/apps.js';
 
 let steps: string[] = [];
 /** Writes down when transactions begin and end. */

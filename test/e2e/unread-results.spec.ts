@@ -18,7 +18,7 @@ import {
   startAppWith,
   freezeTime,
   until,
-} from '../support/apps.js';
+} from '../support/applications/apps.js';
 
 let room = new CriticalSection();
 

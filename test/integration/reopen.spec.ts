@@ -2,16 +2,16 @@ import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import type { INestApplication } from '@nestjs/common';
 import { LockModule, LockService } from 'nestjs-locked';
 import type { LockBackend } from 'nestjs-locked/backend';
-import { startApp } from '../support/apps.js';
-import { type BackendAddress, openBackend } from '../support/backend-address.js';
-import { startEtcd } from '../support/etcd-server.js';
-import { startMariaDb } from '../support/mariadb-server.js';
-import { startMongoDb } from '../support/mongodb-server.js';
-import { startPostgres } from '../support/postgres-server.js';
-import { startRedisServer } from '../support/redis-server.js';
-import { TcpProxy } from '../support/tcp-proxy.js';
-import { until } from '../support/until.js';
-import { startZooKeeperServer } from '../support/zookeeper-server.js';
+import { startApp } from '../support/applications/apps.js';
+import { type BackendAddress, openBackend } from '../support/backends/backend-address.js';
+import { TcpProxy } from '../support/proxies/tcp-proxy.js';
+import { startEtcd } from '../support/servers/etcd-server.js';
+import { startMariaDb } from '../support/servers/mariadb-server.js';
+import { startMongoDb } from '../support/servers/mongodb-server.js';
+import { startPostgres } from '../support/servers/postgres-server.js';
+import { startRedisServer } from '../support/servers/redis-server.js';
+import { startZooKeeperServer } from '../support/servers/zookeeper-server.js';
+import { until } from '../support/time/until.js';
 
 /** A server behind a proxy, which counts the connections to it. */
 interface Server {

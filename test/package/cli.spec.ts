@@ -17,17 +17,17 @@ import { ZooKeeperBackend } from 'nestjs-locked/zookeeper';
 import mysql from 'mysql2/promise';
 import type { CheckOutput } from '../../lib/features/cli/json-output.interface.js';
 import { requireNodeWithSqlite } from '../../tools/requirements.mjs';
-import { createApp } from '../support/apps.js';
-import { startEtcd } from '../support/etcd-server.js';
-import { Installation, pack } from '../support/installation.js';
-import { startMariaDb } from '../support/mariadb-server.js';
-import { startMongoDb } from '../support/mongodb-server.js';
-import { startPostgres } from '../support/postgres-server.js';
-import { startRedisCluster } from '../support/redis-cluster.js';
-import { startRedisServer } from '../support/redis-server.js';
-import type { TestServer } from '../support/test-server.js';
-import { until } from '../support/until.js';
-import { startZooKeeperServer } from '../support/zookeeper-server.js';
+import { createApp } from '../support/applications/apps.js';
+import { Installation, pack } from '../support/processes/installation.js';
+import { startEtcd } from '../support/servers/etcd-server.js';
+import { startMariaDb } from '../support/servers/mariadb-server.js';
+import { startMongoDb } from '../support/servers/mongodb-server.js';
+import { startPostgres } from '../support/servers/postgres-server.js';
+import { startRedisCluster } from '../support/servers/redis-cluster.js';
+import { startRedisServer } from '../support/servers/redis-server.js';
+import type { TestServer } from '../support/servers/test-server.js';
+import { startZooKeeperServer } from '../support/servers/zookeeper-server.js';
+import { until } from '../support/time/until.js';
 
 /** Each form of a password contains `hunter2`, and every output is checked for that text. */
 const PASSWORD = 'hunter2/@:#';

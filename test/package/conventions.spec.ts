@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { join, posix } from 'node:path';
 import { expect, it } from '@jest/globals';
-import { readSourceFiles, ROOT } from '../support/source.js';
+import { readSourceFiles, ROOT } from '../support/repository/source.js';
 
 const files = [...readSourceFiles('lib')];
 

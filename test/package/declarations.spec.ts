@@ -1,5 +1,5 @@
 import { expect, it } from '@jest/globals';
-import { readPackageJson, readSourceFiles } from '../support/source.js';
+import { readPackageJson, readSourceFiles } from '../support/repository/source.js';
 
 // A change of a snapshot is a change of the public API. After an intended one, run:
 // npm run test:integration -- declarations --updateSnapshot

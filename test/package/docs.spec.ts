@@ -2,13 +2,13 @@ import { spawnSync } from 'node:child_process';
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { dirname, join, posix } from 'node:path';
 import { describe, expect, it } from '@jest/globals';
+import { MemoryBackend } from '../../lib/backends/memory/index.js';
 import { postgresTableSql } from '../../lib/backends/postgres/index.js';
+import { resolveManagerOptions } from '../../lib/core/api/options.js';
 import * as core from '../../lib/core/index.js';
 import { wrapBackendError } from '../../lib/errors/lock-backend.error.js';
 import { LOSS_DESCRIPTIONS, type LossReason, describeLeaseExpiry } from '../../lib/errors/lock-lost.error.js';
-import { resolveManagerOptions } from '../../lib/core/api/options.js';
-import { MemoryBackend } from '../../lib/backends/memory/index.js';
-import { findAnchors, readSourceFiles, readPackageJson, ROOT } from '../support/source.js';
+import { findAnchors, readSourceFiles, readPackageJson, ROOT } from '../support/repository/source.js';
 
 const names = readdirSync(join(ROOT, 'docs'), { recursive: true, encoding: 'utf8' });
 const pages = names
@@ -58,8 +58,14 @@ it('each snippet is shown by a page, named by a test, or imported by such a snip
 });
 
 describe('docs/README.md', () => {
+  it('lists every sample', () => {
+    const list = read('docs/README.md');
+    const samples = readdirSync(join(ROOT, 'sample')).filter((name) => /^\d/.test(name));
+    expect(samples.filter((name) => !list.includes(`(../sample/${name})`))).toEqual([]);
+  });
+
   it('lists every page, so that the site has it in its menu', () => {
-    const list = readFileSync(join(ROOT, 'docs/README.md'), 'utf8');
+    const list = read('docs/README.md');
     // The site adds the pages for contributors itself, and two pages exist for the site only.
     const listed = pages.filter((page) => !/^docs\/(adr\/|architecture|source\/|index|README)/.test(page));
     expect(listed.length).toBeGreaterThan(15);

@@ -1,7 +1,7 @@
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it } from '@jest/globals';
-import { ROOT } from '../support/source.js';
+import { ROOT } from '../support/repository/source.js';
 
 const docs = join(ROOT, 'docs');
 const page = readFileSync(join(docs, 'guarantees.md'), 'utf8');

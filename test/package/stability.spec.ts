@@ -1,6 +1,6 @@
 import { posix } from 'node:path';
 import { expect, it } from '@jest/globals';
-import { readPackageJson, readSourceFiles } from '../support/source.js';
+import { readPackageJson, readSourceFiles } from '../support/repository/source.js';
 
 /** The entry points that a minor version may change. See docs/versions.md. */
 const EXPERIMENTAL = ['./backend', './conformance', './nestjs-locks', './shared-memory'];

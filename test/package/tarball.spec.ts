@@ -3,8 +3,8 @@ import { cpSync, existsSync, mkdtempSync, readdirSync, readFileSync, rmSync } fr
 import { tmpdir } from 'node:os';
 import { basename, join, posix, relative, sep } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
-import { copyOfClone, Installation, packClone } from '../support/installation.js';
-import { findAnchors, readPackageJson, ROOT } from '../support/source.js';
+import { copyOfClone, Installation, packClone } from '../support/processes/installation.js';
+import { findAnchors, readPackageJson, ROOT } from '../support/repository/source.js';
 import { testInstalledPackage } from '../support/suites/installed-package.js';
 
 /** Returns the links and pictures of a page, in Markdown and in HTML, except for those on the web. */

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join, relative } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { requireProgram } from '../../tools/requirements.mjs';
-import { ROOT } from '../support/source.js';
+import { ROOT } from '../support/repository/source.js';
 
 const JEST = join(ROOT, 'node_modules/jest/bin/jest.js');
 
@@ -24,7 +24,7 @@ describe('npm test with only Node.js, npm and a shell on the PATH', () => {
   }
 
   it('passes, and ends with the suites that it left out and the command that installs their servers', () => {
-    const { status, output } = runNpmTest('', 'unit/core/lease.spec', 'integration/redis/queues');
+    const { status, output } = runNpmTest('', 'unit/core/queue/lease.spec', 'integration/redis/queues');
     const [, ending] = output.split('Test Suites: 1 passed, 1 total');
     expect(ending).toContain('test/integration/redis needs Redis 7 or newer');
     expect(ending).toContain('test/integration/zookeeper needs ZooKeeper 3.6 or newer with Java');
@@ -33,13 +33,13 @@ describe('npm test with only Node.js, npm and a shell on the PATH', () => {
   });
 
   it('fails in CI, and names the missing servers', () => {
-    const { status, output } = runNpmTest('true', 'unit/core/lease.spec');
+    const { status, output } = runNpmTest('true', 'unit/core/queue/lease.spec');
     expect(output).toContain('not installed: Redis 7 or newer, ZooKeeper 3.6 or newer with Java');
     expect(status).toBe(1);
   });
 
   it('passes the options of jest on', () => {
-    const { status, output } = runNpmTest('', 'unit/core/lease.spec', '-t', 'no test has this name');
+    const { status, output } = runNpmTest('', 'unit/core/queue/lease.spec', '-t', 'no test has this name');
     expect(output).toMatch(/^Tests: +(\d+) skipped, \1 total$/m);
     expect(status).toBe(0);
   });

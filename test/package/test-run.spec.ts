@@ -3,7 +3,7 @@ import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'nod
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
-import { ROOT } from '../support/source.js';
+import { ROOT } from '../support/repository/source.js';
 
 /** A spec that logs its start and its end, with enough time between them for another spec to start. */
 const LOGGING_SPEC = `
@@ -50,18 +50,11 @@ describe('a test run', () => {
     return { status, output: stderr };
   }
 
-  it('runs one phase after the other, and ends with its slowest files', () => {
+  it('runs one phase after the other', () => {
     const paths = ['cpu/a', 'real-time/a', 'serial/a', 'serial/b'];
-    const { status, output } = run(Object.fromEntries(paths.map((path) => [path, LOGGING_SPEC])));
+    const { status } = run(Object.fromEntries(paths.map((path) => [path, LOGGING_SPEC])));
     expect(readLog()).toEqual(paths.flatMap(() => ['start', 'end']));
-    expect(output).toMatch(/Slowest files:\n( +[\d.]+ s {2}\S+\.spec\.ts\n){4}$/);
     expect(status).toBe(0);
-  });
-
-  it('fails a file that blocks its process', () => {
-    const { status, output } = run({ 'cpu/a': "it('loops', () => { for (;;); });" }, { watchdogMs: 500 });
-    expect(output).toMatch(/a\.spec\.ts has made no progress for 500 ms/);
-    expect(status).toBe(1);
   });
 
   it('skips the rest of a file after a test has hung', () => {

@@ -1,8 +1,8 @@
 import { describe, it, expect } from '@jest/globals';
 import { MONGODB_VERSION, MYSQL_VERSION } from '../../tools/requirements.mjs';
 import { PEER_APPLICATIONS } from '../compat/packages/peer-applications.js';
-import { readPackageJson } from '../support/source.js';
-import { expectVersion, versionsOf } from '../support/versions-page.js';
+import { readPackageJson } from '../support/repository/source.js';
+import { expectVersion, versionsOf } from '../support/repository/versions-page.js';
 
 describe('docs/versions.md', () => {
   const { devDependencies } = readPackageJson();

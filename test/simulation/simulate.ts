@@ -1,13 +1,13 @@
-import { getRetainedState } from '../support/test-cluster.js';
+import { getRetainedState } from '../support/backends/test-cluster.js';
 import { type Family, type Store } from './families/family.js';
 import { type Entry, History } from './history.js';
 import { SeededRandom } from './kernel/seeded-random.js';
 import { Simulation } from './kernel/simulation.js';
 import { Caller, type CallerRole } from './world/caller.js';
+import { LockObserver } from './world/lock-observer.js';
+import { type Process, startProcess, injectFault } from './world/process.js';
 import { Reserver, type ReserverEnvironment } from './world/reserver.js';
 import { type SimulationContext } from './world/simulation-context.js';
-import { type Process, startProcess, injectFault } from './world/process.js';
-import { LockObserver } from './world/lock-observer.js';
 
 /** Simulates a few processes, with callers and faults that the seed decides. Returns the history for the oracles. */
 export async function simulate(seed: number, family: Family): Promise<readonly Entry[]> {

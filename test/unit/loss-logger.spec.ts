@@ -2,9 +2,9 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { Logger } from '@nestjs/common';
 import { LockService } from '../../lib/lock.service.js';
-import { TestCluster, trackPromise } from '../support/test-cluster.js';
-import { until } from '../support/until.js';
-import { flushPromises } from '../support/virtual-clock.js';
+import { TestCluster, trackPromise } from '../support/backends/test-cluster.js';
+import { until } from '../support/time/until.js';
+import { flushPromises } from '../support/time/virtual-clock.js';
 
 const LEASE = 1_000;
 

@@ -1,8 +1,8 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
-import { type Dependencies, Installation, pack } from '../../support/installation.js';
-import { readPackageJson, ROOT } from '../../support/source.js';
+import { type Dependencies, Installation, pack } from '../../support/processes/installation.js';
+import { readPackageJson, ROOT } from '../../support/repository/source.js';
 import { COMPILER_OPTIONS, testInstalledPackage } from '../../support/suites/installed-package.js';
 
 const { devDependencies } = readPackageJson();

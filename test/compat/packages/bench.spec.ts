@@ -6,8 +6,8 @@ import { promisify } from 'node:util';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { type Run } from '../../../bench/contenders/contender.js';
 import { Callers } from '../../../bench/contention/callers.js';
-import { type RedisServer, startRedisServer } from '../../support/redis-server.js';
-import { ROOT } from '../../support/source.js';
+import { ROOT } from '../../support/repository/source.js';
+import { type RedisServer, startRedisServer } from '../../support/servers/redis-server.js';
 
 describe('npm run bench -- --redis', () => {
   let folder: string;

@@ -4,14 +4,14 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
-import { startEtcd } from '../../support/etcd-server.js';
-import { startMariaDb } from '../../support/mariadb-server.js';
-import { startMongoDb } from '../../support/mongodb-server.js';
-import { startPostgres } from '../../support/postgres-server.js';
-import { startRedisServer } from '../../support/redis-server.js';
-import { startZooKeeperServer } from '../../support/zookeeper-server.js';
-import { Installation, pack } from '../../support/installation.js';
-import { readPackageJson, ROOT } from '../../support/source.js';
+import { Installation, pack } from '../../support/processes/installation.js';
+import { readPackageJson, ROOT } from '../../support/repository/source.js';
+import { startEtcd } from '../../support/servers/etcd-server.js';
+import { startMariaDb } from '../../support/servers/mariadb-server.js';
+import { startMongoDb } from '../../support/servers/mongodb-server.js';
+import { startPostgres } from '../../support/servers/postgres-server.js';
+import { startRedisServer } from '../../support/servers/redis-server.js';
+import { startZooKeeperServer } from '../../support/servers/zookeeper-server.js';
 
 const BUNDLERS = {
   esbuild: '0.28.2',

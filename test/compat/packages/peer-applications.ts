@@ -1,4 +1,4 @@
-import type { Dependencies } from '../../support/installation.js';
+import type { Dependencies } from '../../support/processes/installation.js';
 
 /** An application with exact versions of Nest and of all optional peers. */
 export interface PeerApplication {

@@ -2,12 +2,12 @@ import { execFileSync } from 'node:child_process';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { requireNodeWithSqlite } from '../../../tools/requirements.mjs';
-import { type MariaDbServer, startMariaDb } from '../../support/mariadb-server.js';
-import { type MongoDbServer, startMongoDb } from '../../support/mongodb-server.js';
-import { type PostgresServer, startPostgres } from '../../support/postgres-server.js';
-import { type RedisServer, startRedisServer } from '../../support/redis-server.js';
-import { readPackageJson } from '../../support/source.js';
-import { Installation, pack } from '../../support/installation.js';
+import { Installation, pack } from '../../support/processes/installation.js';
+import { readPackageJson } from '../../support/repository/source.js';
+import { type MariaDbServer, startMariaDb } from '../../support/servers/mariadb-server.js';
+import { type MongoDbServer, startMongoDb } from '../../support/servers/mongodb-server.js';
+import { type PostgresServer, startPostgres } from '../../support/servers/postgres-server.js';
+import { type RedisServer, startRedisServer } from '../../support/servers/redis-server.js';
 import { PEER_APPLICATIONS } from './peer-applications.js';
 
 const packed = new Installation();

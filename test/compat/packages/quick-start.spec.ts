@@ -9,12 +9,12 @@ import { promisify } from 'node:util';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { LockManager } from 'nestjs-locked';
 import { RedisBackend } from 'nestjs-locked/redis';
-import { findFreePort } from '../../support/free-port.js';
-import { type RedisServer, startRedisServer } from '../../support/redis-server.js';
-import { ROOT } from '../../support/source.js';
-import { TestProcess } from '../../support/test-process.js';
-import { NonRetryableError, until } from '../../support/until.js';
-import { Installation, npm, pack } from '../../support/installation.js';
+import { Installation, npm, pack } from '../../support/processes/installation.js';
+import { TestProcess } from '../../support/processes/test-process.js';
+import { ROOT } from '../../support/repository/source.js';
+import { findFreePort } from '../../support/servers/free-port.js';
+import { type RedisServer, startRedisServer } from '../../support/servers/redis-server.js';
+import { NonRetryableError, until } from '../../support/time/until.js';
 
 /** The options are the defaults of each CLI, except that nothing is downloaded besides the dependencies. */
 const PROJECTS = [

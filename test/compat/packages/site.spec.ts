@@ -8,7 +8,7 @@ import { extname, join, relative } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it, jest } from '@jest/globals';
 import type { BrowserContextOptions } from 'playwright-core';
 import { expectAccessible, type OpenPage, useBrowser } from '../../integration/dashboard/browser.js';
-import { ROOT } from '../../support/source.js';
+import { ROOT } from '../../support/repository/source.js';
 
 jest.setTimeout(240_000);
 

@@ -3,7 +3,7 @@ import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from '@jest/globals';
 import { installFromCondaForge } from '../../../tools/conda-forge.mjs';
-import { ROOT } from '../../support/source.js';
+import { ROOT } from '../../support/repository/source.js';
 
 it('actionlint finds no problem in the GitHub workflows', () => {
   const cwd = join(ROOT, '.github/workflows');

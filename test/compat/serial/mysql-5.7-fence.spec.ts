@@ -1,5 +1,5 @@
 import { describe } from '@jest/globals';
-import { type MySqlServer, startMySql } from '../../support/mysql-server.js';
+import { type MySqlServer, startMySql } from '../../support/servers/mysql-server.js';
 import { testChangedFenceTables } from '../../support/suites/changed-fence-tables.js';
 import { testFencedTransactions } from '../../support/suites/fenced-transactions.js';
 

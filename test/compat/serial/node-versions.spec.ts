@@ -2,9 +2,9 @@ import { spawn } from 'node:child_process';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
-import { Installation, pack } from '../../support/installation.js';
-import { ROOT } from '../../support/source.js';
-import { versionsOf } from '../../support/versions-page.js';
+import { Installation, pack } from '../../support/processes/installation.js';
+import { ROOT } from '../../support/repository/source.js';
+import { versionsOf } from '../../support/repository/versions-page.js';
 
 const SUPPORTED = versionsOf('Node.js', 'short check');
 /** The oldest and the newest one, except for the one that runs this test. Those between them run one lock. */

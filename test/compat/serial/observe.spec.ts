@@ -2,8 +2,8 @@ import { execFile } from 'node:child_process';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { afterAll, expect, it } from '@jest/globals';
-import { Installation } from '../../support/installation.js';
-import { ROOT } from '../../support/source.js';
+import { Installation } from '../../support/processes/installation.js';
+import { ROOT } from '../../support/repository/source.js';
 
 /** The end-to-end suites of the decorator, the interceptor, jobs and leaders. packages/orms runs those of the ORMs. */
 const SUITES = [

@@ -1,8 +1,8 @@
 import { expect, it } from '@jest/globals';
 import type { Page } from 'playwright-core';
-import { until } from '../../support/until.js';
 import { expectAccessible, useBrowser } from '../../integration/dashboard/browser.js';
 import { TicketSale } from '../../integration/dashboard/ticket-sale.js';
+import { until } from '../../support/time/until.js';
 
 const browser = useBrowser();
 

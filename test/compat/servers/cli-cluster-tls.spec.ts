@@ -6,12 +6,12 @@ import { Cluster } from 'ioredis';
 import { LockManager } from 'nestjs-locked';
 import { RedisBackend } from 'nestjs-locked/redis';
 import { installFromCondaForge } from '../../../tools/conda-forge.mjs';
-import { createCertificates } from '../../support/certificates.js';
-import { findFreePort } from '../../support/free-port.js';
-import { Installation, pack } from '../../support/installation.js';
-import { type RedisServer, startRedisServer } from '../../support/redis-server.js';
-import { until } from '../../support/until.js';
-import { versionsOf } from '../../support/versions-page.js';
+import { Installation, pack } from '../../support/processes/installation.js';
+import { versionsOf } from '../../support/repository/versions-page.js';
+import { createCertificates } from '../../support/servers/certificates.js';
+import { findFreePort } from '../../support/servers/free-port.js';
+import { type RedisServer, startRedisServer } from '../../support/servers/redis-server.js';
+import { until } from '../../support/time/until.js';
 
 /** As that of a managed service, the certificate is valid for a host name, and not for an IP address. */
 const certificates = createCertificates('DNS:localhost');

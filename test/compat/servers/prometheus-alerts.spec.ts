@@ -10,11 +10,11 @@ import { JobScheduler, LockModule, LockService } from 'nestjs-locked';
 import { LockTelemetryModule } from 'nestjs-locked/opentelemetry';
 import { RedisBackend } from 'nestjs-locked/redis';
 import { SkipMonitor } from '../../../lib/features/jobs/engine/skip-monitor.js';
-import { startApp } from '../../support/apps.js';
-import { findFreePort } from '../../support/free-port.js';
-import { type PrometheusServer, startPrometheus } from '../../support/prometheus-server.js';
-import { type RedisServer, startRedisServer } from '../../support/redis-server.js';
-import { until } from '../../support/until.js';
+import { startApp } from '../../support/applications/apps.js';
+import { findFreePort } from '../../support/servers/free-port.js';
+import { type PrometheusServer, startPrometheus } from '../../support/servers/prometheus-server.js';
+import { type RedisServer, startRedisServer } from '../../support/servers/redis-server.js';
+import { until } from '../../support/time/until.js';
 
 /** Without the delays of the alerts, which would only make the test longer. */
 const RULES = readFileSync(join(import.meta.dirname, '../../../sample/08-observability/alerts.yml'), 'utf8').replace(

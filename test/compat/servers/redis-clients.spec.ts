@@ -2,9 +2,9 @@ import { type Redis } from 'ioredis';
 import { Redis as Redis5 } from 'ioredis5';
 import { createClient, createCluster, createSentinel } from 'redis';
 import type { FullSelection } from '../../support/conformance/full-fixture.interface.js';
-import { startRedisCluster } from '../../support/redis-cluster.js';
-import { startRedisSentinel } from '../../support/redis-sentinel.js';
-import { startRedisServer } from '../../support/redis-server.js';
+import { startRedisCluster } from '../../support/servers/redis-cluster.js';
+import { startRedisSentinel } from '../../support/servers/redis-sentinel.js';
+import { startRedisServer } from '../../support/servers/redis-server.js';
 import {
   readClusterPermissions,
   describeRedisConformance,

@@ -2,7 +2,7 @@ import { describe, expect, it, jest } from '@jest/globals';
 import { type CanActivate, Controller, type ExecutionContext, Get, Param, SetMetadata } from '@nestjs/common';
 import { LockModule, LockService } from 'nestjs-locked';
 import { basicAuth, LockDashboardModule } from 'nestjs-locked/dashboard';
-import { advanceSeconds, freezeTime, LogCollector } from '../../support/apps.js';
+import { advanceSeconds, freezeTime, LogCollector } from '../../support/applications/apps.js';
 import { PLATFORMS, startApp } from './applications.js';
 
 const PASSWORD = 'open-sesame-20-chars';

@@ -3,7 +3,7 @@ import type { INestApplication, ModuleMetadata } from '@nestjs/common';
 import { ExpressAdapter } from '@nestjs/platform-express';
 import { FastifyAdapter } from '@nestjs/platform-fastify';
 import { Test } from '@nestjs/testing';
-import { closeApp, LogCollector } from '../../support/apps.js';
+import { closeApp, LogCollector } from '../../support/applications/apps.js';
 
 const openApps = new Set<INestApplication>();
 

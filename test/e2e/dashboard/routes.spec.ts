@@ -15,8 +15,8 @@ import { Test } from '@nestjs/testing';
 import { LockConfigError, LockModule, LockService } from 'nestjs-locked';
 import { basicAuth, type BasicAuthOptions, LockDashboardModule } from 'nestjs-locked/dashboard';
 import { MemoryBackend } from 'nestjs-locked/memory';
-import { closeApp, LogCollector, advanceSeconds, freezeTime } from '../../support/apps.js';
-import { until } from '../../support/until.js';
+import { closeApp, LogCollector, advanceSeconds, freezeTime } from '../../support/applications/apps.js';
+import { until } from '../../support/time/until.js';
 import { PLATFORMS, startApp } from './applications.js';
 import { HangingBackend } from './hanging.backend.js';
 

@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, describe, it } from '@jest/globals';
 import { AppModule } from '../../../docs/snippets/folder-store/app.module.js';
-import { expectExclusion } from '../../support/documentation.js';
+import { expectExclusion } from '../../support/repository/documentation.js';
 
 describe('docs/backends/custom.md', () => {
   const folder = mkdtempSync(join(tmpdir(), 'nestjs-locked-docs-'));

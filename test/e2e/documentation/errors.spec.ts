@@ -1,9 +1,9 @@
 import { describe, expect, it, jest } from '@jest/globals';
 import { LockService } from 'nestjs-locked';
 import { describeLockError } from '../../../docs/snippets/errors/describe-lock-error.js';
-import { advanceSeconds, freezeTime } from '../../support/apps.js';
-import { createRootModule } from '../../support/create-root-module.js';
-import { withApplication } from '../../support/documentation.js';
+import { advanceSeconds, freezeTime } from '../../support/applications/apps.js';
+import { createRootModule } from '../../support/applications/create-root-module.js';
+import { withApplication } from '../../support/repository/documentation.js';
 
 describe('docs/errors.md', () => {
   it('recognizes each class of lock errors, and rethrows other errors', async () => {

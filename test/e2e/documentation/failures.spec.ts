@@ -6,8 +6,8 @@ import { LockBackendError, LockLostError, LockNotAcquiredError, LockService } fr
 import { RedisBackend } from 'nestjs-locked/redis';
 import { AnnouncementsService } from '../../../docs/snippets/failures/announcements.service.js';
 import { OptionalLockService } from '../../../docs/snippets/failures/optional-lock.service.js';
-import { createRootModule } from '../../support/create-root-module.js';
-import { withApplication } from '../../support/documentation.js';
+import { createRootModule } from '../../support/applications/create-root-module.js';
+import { withApplication } from '../../support/repository/documentation.js';
 
 // The fencing tokens of the page are tested in test/integration/postgres/fenced-reads.spec.ts.
 describe('docs/failures.md', () => {

@@ -2,7 +2,7 @@ import { expect, it } from '@jest/globals';
 import { Global, Injectable, Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { LockModule, LockService } from 'nestjs-locked';
-import { until } from '../../support/until.js';
+import { until } from '../../support/time/until.js';
 
 it.each(['before', 'after'])(
   'docs/going-to-production.md lists the shutdown hooks in their order, for a client imported %s LockModule',

@@ -3,9 +3,9 @@ import { LockModule, LockService } from 'nestjs-locked';
 import { MemoryBackend } from 'nestjs-locked/memory';
 import { LeaderController } from '../../../docs/snippets/leader-election/leader.controller.js';
 import { MailboxService } from '../../../docs/snippets/leader-election/mailbox.service.js';
-import { closeApp, startApp, startHttpApp, until } from '../../support/apps.js';
-import { MessageCollector } from '../../support/message-collector.js';
-import { FaultyNetwork } from '../../support/test-cluster.js';
+import { closeApp, startApp, startHttpApp, until } from '../../support/applications/apps.js';
+import { MessageCollector } from '../../support/applications/message-collector.js';
+import { FaultyNetwork } from '../../support/backends/test-cluster.js';
 
 it('names the leader, or null if there is none', async () => {
   const request = await startHttpApp({ imports: [LockModule.forRoot()], controllers: [LeaderController] });

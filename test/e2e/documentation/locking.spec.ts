@@ -11,9 +11,9 @@ import { ReportsService } from '../../../docs/snippets/locking/reports.service.j
 import { TransfersService } from '../../../docs/snippets/locking/transfers.service.js';
 import { WalletsRepository } from '../../../docs/snippets/locking/wallets.repository.js';
 import { WalletsService } from '../../../docs/snippets/locking/wallets.service.js';
-import { createRootModule } from '../../support/create-root-module.js';
-import { withApplication } from '../../support/documentation.js';
-import { until } from '../../support/until.js';
+import { createRootModule } from '../../support/applications/create-root-module.js';
+import { withApplication } from '../../support/repository/documentation.js';
+import { until } from '../../support/time/until.js';
 
 // The semaphore of the page is tested in test/compat/servers/samples/rate-limited-api.spec.ts.
 describe('docs/locking.md', () => {

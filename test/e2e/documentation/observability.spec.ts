@@ -5,9 +5,9 @@ import { TestingBackend } from 'nestjs-locked/testing';
 import { HealthModule } from '../../../docs/snippets/observability/health.module.js';
 import { LockEventsService } from '../../../docs/snippets/observability/lock-events.service.js';
 import { TelemetryModule } from '../../../docs/snippets/observability/telemetry.module.js';
-import { LogCollector } from '../../support/apps.js';
-import { withApplication } from '../../support/documentation.js';
-import { Telemetry } from '../../support/telemetry.js';
+import { LogCollector } from '../../support/applications/apps.js';
+import { Telemetry } from '../../support/applications/telemetry.js';
+import { withApplication } from '../../support/repository/documentation.js';
 
 describe('docs/observability.md', () => {
   it('shows a health check, whose lock appears in the metrics', async () => {

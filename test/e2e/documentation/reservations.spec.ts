@@ -4,8 +4,8 @@ import { CarsController } from '../../../docs/snippets/reservations/cars.control
 import { ExtensionsController } from '../../../docs/snippets/reservations/extensions.controller.js';
 import { PickupsController } from '../../../docs/snippets/reservations/pickups.controller.js';
 import { RentalsController } from '../../../docs/snippets/reservations/rentals.controller.js';
-import { startApp, startHttpApp } from '../../support/apps.js';
-import { MessageCollector } from '../../support/message-collector.js';
+import { startApp, startHttpApp } from '../../support/applications/apps.js';
+import { MessageCollector } from '../../support/applications/message-collector.js';
 
 it('lets only the owner extend, use and release a reservation', async () => {
   const log = new MessageCollector();

@@ -2,8 +2,8 @@ import { describe, expect, it } from '@jest/globals';
 import { Controller, Get } from '@nestjs/common';
 import { Locked, LockService } from 'nestjs-locked';
 import { createLockResponse } from '../../../docs/snippets/responses/create-lock-response.js';
-import { createRootModule } from '../../support/create-root-module.js';
-import { withApplication } from '../../support/documentation.js';
+import { createRootModule } from '../../support/applications/create-root-module.js';
+import { withApplication } from '../../support/repository/documentation.js';
 
 describe('the error responses of docs/errors.md', () => {
   it('responds with 409 if the lock is busy', async () => {

@@ -11,10 +11,10 @@ import { reportJobErrors } from '../../../docs/snippets/task-scheduling/report-j
 import { ReportsService } from '../../../docs/snippets/task-scheduling/reports.service.js';
 import { SchedulesRepository } from '../../../docs/snippets/task-scheduling/schedules.repository.js';
 import { SyncModule, SyncService } from '../../../docs/snippets/task-scheduling/sync.module.js';
-import { advanceSeconds, freezeTime, startApp } from '../../support/apps.js';
-import { cacheCronDates } from '../../support/cron-cache.js';
-import { MessageCollector } from '../../support/message-collector.js';
-import { FaultyNetwork } from '../../support/test-cluster.js';
+import { advanceSeconds, freezeTime, startApp } from '../../support/applications/apps.js';
+import { MessageCollector } from '../../support/applications/message-collector.js';
+import { FaultyNetwork } from '../../support/backends/test-cluster.js';
+import { cacheCronDates } from '../../support/time/cron-cache.js';
 
 let log: MessageCollector;
 

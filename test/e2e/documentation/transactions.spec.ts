@@ -5,8 +5,8 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { describe, expect, it } from '@jest/globals';
 import { Injectable, Module } from '@nestjs/common';
 import { Locked, LockModule } from 'nestjs-locked';
-import { withApplication } from '../../support/documentation.js';
-import { ROOT } from '../../support/source.js';
+import { withApplication } from '../../support/repository/documentation.js';
+import { ROOT } from '../../support/repository/source.js';
 
 const transaction = new AsyncLocalStorage<(() => void)[]>();
 

@@ -4,7 +4,7 @@ import { Controller, Get, UseFilters } from '@nestjs/common';
 import { ClientTCP, MessagePattern, Transport } from '@nestjs/microservices';
 import { lastValueFrom, timeout } from 'rxjs';
 import { Locked, LockErrorFilter, LockModule, LockService } from 'nestjs-locked';
-import { startHttpApp } from '../../support/apps.js';
+import { startHttpApp } from '../../support/applications/apps.js';
 import { describeEntryPoints } from './describe-entry-points.js';
 import { captureOutcome } from './entries/application.js';
 import { entriesWithoutServer } from './entries/without-server.js';

@@ -1,6 +1,6 @@
 import { type LockError, LockManager } from '../../../lib/core/index.js';
-import { type BackendAddress, openBackend } from '../../support/backend-address.js';
-import { until } from '../../support/until.js';
+import { type BackendAddress, openBackend } from '../../support/backends/backend-address.js';
+import { until } from '../../support/time/until.js';
 
 /** What the process tells its parent: how its lock went, and what keeps it alive although it has no work. */
 export type Report = 'was held' | LockError['code'] | readonly string[];

@@ -3,16 +3,16 @@ import { once } from 'node:events';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { CasBackend, MemoryStore } from '../../../lib/backends/index.js';
-import { type Clock, systemClock } from '../../../lib/utils/clock.js';
 import { LockBackendError, LockManager } from '../../../lib/core/index.js';
-import { type BackendAddress, openBackend } from '../../support/backend-address.js';
-import { type EtcdServer, startEtcd } from '../../support/etcd-server.js';
-import { findFreePort } from '../../support/free-port.js';
-import { type MariaDbServer, startMariaDb } from '../../support/mariadb-server.js';
-import { type MongoDbServer, startMongoDb } from '../../support/mongodb-server.js';
-import { type PostgresServer, startPostgres } from '../../support/postgres-server.js';
-import { TcpProxy } from '../../support/tcp-proxy.js';
-import { until } from '../../support/until.js';
+import { type Clock, systemClock } from '../../../lib/utils/clock.js';
+import { type BackendAddress, openBackend } from '../../support/backends/backend-address.js';
+import { TcpProxy } from '../../support/proxies/tcp-proxy.js';
+import { type EtcdServer, startEtcd } from '../../support/servers/etcd-server.js';
+import { findFreePort } from '../../support/servers/free-port.js';
+import { type MariaDbServer, startMariaDb } from '../../support/servers/mariadb-server.js';
+import { type MongoDbServer, startMongoDb } from '../../support/servers/mongodb-server.js';
+import { type PostgresServer, startPostgres } from '../../support/servers/postgres-server.js';
+import { until } from '../../support/time/until.js';
 import type { Arguments, Report } from './closing.process.js';
 
 it('a manager that closes in the minHoldMs of a key frees it when that is over, and not when the lease is', async () => {
@@ -114,6 +114,6 @@ async function run(options: Arguments): Promise<{ code: number | null; reports: 
 
 function forked(program: string, options: object): ChildProcess {
   return fork(join(import.meta.dirname, `${program}.process.ts`), [JSON.stringify(options)], {
-    execArgv: ['--import', join(import.meta.dirname, '../../support/typescript.mjs')],
+    execArgv: ['--import', join(import.meta.dirname, '../../support/processes/typescript.mjs')],
   });
 }

@@ -1,6 +1,6 @@
 import { once } from 'node:events';
 import { LockManager } from '../../../lib/core/index.js';
-import { type BackendAddress, openBackend } from '../../support/backend-address.js';
+import { type BackendAddress, openBackend } from '../../support/backends/backend-address.js';
 
 // Opens several connections. The parent cuts them off, and waits for the end of this process.
 const locks = new LockManager({ backend: await openBackend(JSON.parse(process.argv[2]!) as BackendAddress) });

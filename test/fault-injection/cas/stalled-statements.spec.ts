@@ -7,11 +7,11 @@ import pg from 'pg';
 import { MysqlPool } from '../../../lib/backends/mysql/mysql-pool.js';
 import { cancelStatements } from '../../../lib/backends/postgres/cancel-statements.js';
 import { PostgresPool } from '../../../lib/backends/postgres/postgres-pool.js';
-import { type MariaDbServer, startMariaDb } from '../../support/mariadb-server.js';
-import { startPgbouncer } from '../../support/pgbouncer.js';
-import { type PostgresServer, startPostgres } from '../../support/postgres-server.js';
-import { afterTest, closeAfterTest, stallConnections, startProxy } from '../../support/store-setup.js';
-import { until } from '../../support/until.js';
+import { afterTest, closeAfterTest, stallConnections, startProxy } from '../../support/backends/store-setup.js';
+import { type MariaDbServer, startMariaDb } from '../../support/servers/mariadb-server.js';
+import { startPgbouncer } from '../../support/servers/pgbouncer.js';
+import { type PostgresServer, startPostgres } from '../../support/servers/postgres-server.js';
+import { until } from '../../support/time/until.js';
 
 const SETTINGS = { maxConnections: 4, timeoutMs: 500, createTableSql: undefined };
 /** One connection of a pool runs no statements. */

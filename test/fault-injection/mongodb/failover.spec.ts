@@ -3,10 +3,14 @@ import { MongoClient } from 'mongodb';
 import { type BackendClaim, type LockBackend } from '../../../lib/backends/index.js';
 import { MongoBackend } from '../../../lib/backends/mongodb/index.js';
 import { type Lock, LockManager } from '../../../lib/core/index.js';
-import { isWritablePrimary, type MongoReplicaSet, startMongoReplicaSet } from '../../support/mongodb-replica-set.js';
-import { type MongoDbServer } from '../../support/mongodb-server.js';
-import { closeAfterTest } from '../../support/store-setup.js';
-import { until } from '../../support/until.js';
+import { closeAfterTest } from '../../support/backends/store-setup.js';
+import {
+  isWritablePrimary,
+  type MongoReplicaSet,
+  startMongoReplicaSet,
+} from '../../support/servers/mongodb-replica-set.js';
+import { type MongoDbServer } from '../../support/servers/mongodb-server.js';
+import { until } from '../../support/time/until.js';
 
 /** Options that would let the driver report unconfirmed writes as successful, or read from a secondary. */
 const NO_CONFIRMATION = 'w=0&readPreference=secondary';

@@ -1,10 +1,10 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { MongoBackend } from '../../../lib/backends/mongodb/index.js';
 import { LockManager } from '../../../lib/core/index.js';
-import { getMongoDbUrl, type MongoDbServer, startMongoDb } from '../../support/mongodb-server.js';
-import { afterTest, closeAfterTest, stallConnections, startProxy } from '../../support/store-setup.js';
-import { type TcpProxy } from '../../support/tcp-proxy.js';
-import { until } from '../../support/until.js';
+import { afterTest, closeAfterTest, stallConnections, startProxy } from '../../support/backends/store-setup.js';
+import { type TcpProxy } from '../../support/proxies/tcp-proxy.js';
+import { getMongoDbUrl, type MongoDbServer, startMongoDb } from '../../support/servers/mongodb-server.js';
+import { until } from '../../support/time/until.js';
 
 const MAX_COMMANDS = 10;
 /** The pool of the driver, and the two connections with which it monitors a server. */

@@ -2,11 +2,11 @@ import { afterAll, describe, expect } from '@jest/globals';
 import { Cluster, Redis } from 'ioredis';
 import { Redis as Redis5 } from 'ioredis5';
 import { createClient, createCluster } from 'redis';
-import { LockConfigError } from '../../../lib/core/index.js';
 import type { RedisConnection } from '../../../lib/backends/redis/index.js';
-import { type RedisServer } from '../../support/redis-server.js';
-import { until } from '../../support/until.js';
-import { it, startSingleNodeCluster, type TestRedis, untilWaiting } from '../../support/test-redis.js';
+import { LockConfigError } from '../../../lib/core/index.js';
+import { it, startSingleNodeCluster, type TestRedis, untilWaiting } from '../../support/backends/test-redis.js';
+import { type RedisServer } from '../../support/servers/redis-server.js';
+import { until } from '../../support/time/until.js';
 
 const username = 'locks';
 

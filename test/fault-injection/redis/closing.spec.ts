@@ -3,9 +3,9 @@ import { once } from 'node:events';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { describe, expect, it } from '@jest/globals';
-import { startRedisCluster } from '../../support/redis-cluster.js';
-import { startRedisSentinel } from '../../support/redis-sentinel.js';
-import { type RedisServer, startRedisServer } from '../../support/redis-server.js';
+import { startRedisCluster } from '../../support/servers/redis-cluster.js';
+import { startRedisSentinel } from '../../support/servers/redis-sentinel.js';
+import { type RedisServer, startRedisServer } from '../../support/servers/redis-server.js';
 import type { Scenario } from './closing.process.js';
 
 /** Servers of Redis, and how a process connects to them. */
@@ -80,7 +80,7 @@ describe('a process that has closed its lock manager, or has no work,', () => {
 /** Runs a process. Returns its exit code, and the resources that kept it alive for longer than `graceMs`. */
 async function run(scenario: Scenario, whenHolding: () => Promise<unknown> = async () => undefined) {
   const child = fork(join(import.meta.dirname, 'closing.process.ts'), [JSON.stringify(scenario)], {
-    execArgv: ['--import', join(import.meta.dirname, '../../support/typescript.mjs')],
+    execArgv: ['--import', join(import.meta.dirname, '../../support/processes/typescript.mjs')],
   });
   let left: unknown;
   child.on('message', (message) => {

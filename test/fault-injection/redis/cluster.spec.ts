@@ -1,13 +1,13 @@
 import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import { Cluster } from 'ioredis';
 import { createCluster } from 'redis';
-import { type LockManager } from '../../../lib/core/index.js';
 import { getClusterBucketIndex } from '../../../lib/backends/redis/cluster-buckets.js';
 import { type RedisConnection } from '../../../lib/backends/redis/index.js';
-import { type RedisCluster, startRedisCluster } from '../../support/redis-cluster.js';
-import { matchCalls, startRedisProxy } from '../../support/redis-proxy.js';
-import { until } from '../../support/until.js';
-import { TestRedis, untilWaiting } from '../../support/test-redis.js';
+import { type LockManager } from '../../../lib/core/index.js';
+import { TestRedis, untilWaiting } from '../../support/backends/test-redis.js';
+import { matchCalls, startRedisProxy } from '../../support/proxies/redis-proxy.js';
+import { type RedisCluster, startRedisCluster } from '../../support/servers/redis-cluster.js';
+import { until } from '../../support/time/until.js';
 
 const CLIENTS = ['ioredis', 'node-redis'];
 const LEASE = 20_000;

@@ -4,11 +4,11 @@ import { Cluster as Cluster5, Redis as Redis5 } from 'ioredis5';
 import { createCluster, createSentinel } from 'redis';
 import { type RedisConnection } from '../../../lib/backends/redis/index.js';
 import { type LockManager } from '../../../lib/core/index.js';
-import { startRedisCluster } from '../../support/redis-cluster.js';
-import { startRedisSentinel } from '../../support/redis-sentinel.js';
-import { type RedisServer, untilReplicated } from '../../support/redis-server.js';
-import { it, startSingleNodeCluster, type TestRedis, untilWaiting } from '../../support/test-redis.js';
-import { until } from '../../support/until.js';
+import { it, startSingleNodeCluster, type TestRedis, untilWaiting } from '../../support/backends/test-redis.js';
+import { startRedisCluster } from '../../support/servers/redis-cluster.js';
+import { startRedisSentinel } from '../../support/servers/redis-sentinel.js';
+import { type RedisServer, untilReplicated } from '../../support/servers/redis-server.js';
+import { until } from '../../support/time/until.js';
 
 // The tests order each takeover. `test/stress/faults/failovers` leaves it to the servers.
 const FAULTS = [

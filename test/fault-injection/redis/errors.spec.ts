@@ -4,19 +4,19 @@ import { inspect } from 'node:util';
 import { afterAll, beforeAll, describe, expect, jest, test } from '@jest/globals';
 import { Cluster, Redis } from 'ioredis';
 import { createClientPool } from 'redis';
-import { LockBackendError, LockConfigError, LockManager } from '../../../lib/index.js';
 import { RedisBackend, type RedisBackendOptions } from '../../../lib/backends/redis/index.js';
 import { classifyError } from '../../../lib/backends/redis/redis.errors.js';
-import { findFreePort } from '../../support/free-port.js';
-import { type RedisConfig, type RedisServer } from '../../support/redis-server.js';
-import { until } from '../../support/until.js';
+import { LockBackendError, LockConfigError, LockManager } from '../../../lib/index.js';
 import {
   startClusterNode,
   it,
   startSingleNodeCluster,
   type TestRedis,
   untilClusterIsUp,
-} from '../../support/test-redis.js';
+} from '../../support/backends/test-redis.js';
+import { findFreePort } from '../../support/servers/free-port.js';
+import { type RedisConfig, type RedisServer } from '../../support/servers/redis-server.js';
+import { until } from '../../support/time/until.js';
 
 const PASSWORD = 'hush-hush-4711';
 const DEBUGGABLE = { 'enable-debug-command': 'yes' };

@@ -1,9 +1,9 @@
 import { describe, expect } from '@jest/globals';
 import { type Lock } from '../../../lib/core/index.js';
-import { startRedisSentinel } from '../../support/redis-sentinel.js';
-import { until } from '../../support/until.js';
-import { GuardedResource } from '../../support/guarded-resource.js';
-import { it } from '../../support/test-redis.js';
+import { GuardedResource } from '../../support/backends/guarded-resource.js';
+import { it } from '../../support/backends/test-redis.js';
+import { startRedisSentinel } from '../../support/servers/redis-sentinel.js';
+import { until } from '../../support/time/until.js';
 
 describe('a failover of Sentinel that loses the last writes', () => {
   it('lets a second client acquire the lock with a larger token, after which the writes of the first are refused', async (redis) => {

@@ -1,8 +1,8 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { describe, expect } from '@jest/globals';
 import { type Lock, type LockManager } from '../../../lib/core/index.js';
-import { until } from '../../support/until.js';
-import { it } from '../../support/test-redis.js';
+import { it } from '../../support/backends/test-redis.js';
+import { until } from '../../support/time/until.js';
 
 describe('a half-open connection to Redis, which loses messages without an error', () => {
   for (const direction of ['toServer', 'toClient'] as const) {

@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { describe, expect } from '@jest/globals';
 import { createClient } from 'redis';
-import { it } from '../../support/test-redis.js';
+import { it } from '../../support/backends/test-redis.js';
 
 describe('a lock manager with a client of node-redis', () => {
   it('reports that the server does not answer, whichever request found out first', async (redis) => {

@@ -1,9 +1,9 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { describe, expect } from '@jest/globals';
-import { MovableClock } from '../../support/movable-clock.js';
-import { startRedisServer } from '../../support/redis-server.js';
-import { until } from '../../support/until.js';
-import { it, type TestRedis, untilWaiting } from '../../support/test-redis.js';
+import { it, type TestRedis, untilWaiting } from '../../support/backends/test-redis.js';
+import { startRedisServer } from '../../support/servers/redis-server.js';
+import { MovableClock } from '../../support/time/movable-clock.js';
+import { until } from '../../support/time/until.js';
 
 const HOUR_S = 3_600;
 const LEASE_MS = 4_000;

@@ -4,10 +4,10 @@ import { afterAll, afterEach, beforeAll, describe, expect, it, jest } from '@jes
 import { Cluster } from 'ioredis';
 import { createClient, createCluster } from 'redis';
 import { type RedisConnection } from '../../../lib/backends/redis/index.js';
-import { type RedisSentinel, startRedisSentinel } from '../../support/redis-sentinel.js';
-import { type RedisServer, startRedisServer } from '../../support/redis-server.js';
-import { startSingleNodeCluster, TestRedis } from '../../support/test-redis.js';
-import { until } from '../../support/until.js';
+import { startSingleNodeCluster, TestRedis } from '../../support/backends/test-redis.js';
+import { type RedisSentinel, startRedisSentinel } from '../../support/servers/redis-sentinel.js';
+import { type RedisServer, startRedisServer } from '../../support/servers/redis-server.js';
+import { until } from '../../support/time/until.js';
 
 const COMMAND_TIMEOUT_MS = 300;
 

@@ -1,8 +1,8 @@
 import { describe, expect } from '@jest/globals';
 import { LockBackendError } from '../../../lib/core/index.js';
-import { LockHolder } from '../../support/lock-holder.js';
-import { until } from '../../support/until.js';
-import { it } from '../../support/test-redis.js';
+import { it } from '../../support/backends/test-redis.js';
+import { LockHolder } from '../../support/processes/lock-holder.js';
+import { until } from '../../support/time/until.js';
 
 const LEASE_MS = 2_000;
 

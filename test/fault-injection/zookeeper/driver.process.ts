@@ -6,13 +6,13 @@ import { connect, createServer, type AddressInfo, type Socket } from 'node:net';
 import { pipeline } from 'node:stream';
 import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises';
 import { isMainThread, parentPort, Worker, workerData } from 'node:worker_threads';
-import { isLockError, LockManager } from '../../../lib/core/index.js';
-import { CLOSE_INHERITED } from '../../support/close-inherited.js';
-import { TcpProxy } from '../../support/tcp-proxy.js';
-import { until } from '../../support/until.js';
-import { ZooKeeperProxies } from '../../support/zookeeper-proxies.js';
-import { createDriverHandle } from '../../../lib/backends/zookeeper/zookeeper.driver.js';
 import { ZooKeeperBackend } from '../../../lib/backends/zookeeper/index.js';
+import { createDriverHandle } from '../../../lib/backends/zookeeper/zookeeper.driver.js';
+import { isLockError, LockManager } from '../../../lib/core/index.js';
+import { TcpProxy } from '../../support/proxies/tcp-proxy.js';
+import { ZooKeeperProxies } from '../../support/proxies/zookeeper-proxies.js';
+import { CLOSE_INHERITED } from '../../support/servers/close-inherited.js';
+import { until } from '../../support/time/until.js';
 
 /** The longest session that the server grants. It is for clients that never have to wait for a timeout. */
 const LONG_SESSION_MS = 10_000;
@@ -23,7 +23,7 @@ const scenarios: Readonly<Record<string, (server: string) => Promise<unknown>>> 
     const manager = open(server, LONG_SESSION_MS);
     const lock = await manager.acquire('a');
     const inThread = await new Promise((resolve, reject) => {
-      const typescript = new URL('../../support/typescript.mjs', import.meta.url).href;
+      const typescript = new URL('../../support/processes/typescript.mjs', import.meta.url).href;
       const code = `require('node:module').register('${typescript}'); import('${import.meta.url}')`;
       const worker = new Worker(code, { eval: true, execArgv: [], workerData: server });
       worker.once('message', resolve).once('error', reject);

@@ -3,8 +3,8 @@ import { once } from 'node:events';
 import { join } from 'node:path';
 import { describe, expect, it } from '@jest/globals';
 import { loadDriver } from '../../../lib/backends/zookeeper/zookeeper.driver.js';
-import { limitConcurrency } from '../../support/limit-concurrency.js';
-import { TestZooKeeper } from '../../support/test-zookeeper.js';
+import { TestZooKeeper } from '../../support/backends/test-zookeeper.js';
+import { limitConcurrency } from '../../support/processes/limit-concurrency.js';
 
 describe('a process with the ZooKeeper driver', () => {
   const zooKeeper = new TestZooKeeper({ tickMs: 500 });
@@ -68,7 +68,7 @@ describe('a driver that cannot be loaded', () => {
 /** Runs a situation in a process of its own. Returns how the process ended, and what it reported. */
 async function run(name: string, server: string) {
   const child = fork(join(import.meta.dirname, 'driver.process.ts'), [name, server], {
-    execArgv: ['--import', join(import.meta.dirname, '../../support/typescript.mjs')],
+    execArgv: ['--import', join(import.meta.dirname, '../../support/processes/typescript.mjs')],
     stdio: ['ignore', 'ignore', 'pipe', 'ipc'],
   });
   let result: unknown;

@@ -1,10 +1,10 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { describe, expect, it } from '@jest/globals';
-import { type LockManager } from '../../../lib/core/index.js';
 import { ZooKeeperBackend } from '../../../lib/backends/zookeeper/index.js';
-import { until } from '../../support/until.js';
-import { startZooKeeperEnsemble } from '../../support/zookeeper-ensemble.js';
-import { openManager } from '../../support/test-zookeeper.js';
+import { type LockManager } from '../../../lib/core/index.js';
+import { openManager } from '../../support/backends/test-zookeeper.js';
+import { startZooKeeperEnsemble } from '../../support/servers/zookeeper-ensemble.js';
+import { until } from '../../support/time/until.js';
 
 const SESSION_MS = 3_000;
 

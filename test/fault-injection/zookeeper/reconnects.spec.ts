@@ -1,8 +1,8 @@
 import { afterAll, describe, expect, it } from '@jest/globals';
-import { TcpProxy } from '../../support/tcp-proxy.js';
-import { CLOSED_PORT } from '../../support/test-redis.js';
-import { TestZooKeeper } from '../../support/test-zookeeper.js';
-import { until } from '../../support/until.js';
+import { CLOSED_PORT } from '../../support/backends/test-redis.js';
+import { TestZooKeeper } from '../../support/backends/test-zookeeper.js';
+import { TcpProxy } from '../../support/proxies/tcp-proxy.js';
+import { until } from '../../support/time/until.js';
 
 /** A driver that pauses for a third of this session does not come back within a test. */
 const sessionTimeoutMs = 600_000;

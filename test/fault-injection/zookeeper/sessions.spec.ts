@@ -1,12 +1,12 @@
 import { describe, expect, it } from '@jest/globals';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { inspect } from 'node:util';
-import { LockConfigError, LockManager } from '../../../lib/core/index.js';
 import { ZooKeeperBackend } from '../../../lib/backends/zookeeper/index.js';
 import { type DriverHandle, createDriverHandle } from '../../../lib/backends/zookeeper/zookeeper.driver.js';
-import { until } from '../../support/until.js';
-import { readOperation, startZooKeeperProxy } from '../../support/zookeeper-proxy.js';
-import { TestZooKeeper, untilRenewedOrLost } from '../../support/test-zookeeper.js';
+import { LockConfigError, LockManager } from '../../../lib/core/index.js';
+import { TestZooKeeper, untilRenewedOrLost } from '../../support/backends/test-zookeeper.js';
+import { readOperation, startZooKeeperProxy } from '../../support/proxies/zookeeper-proxy.js';
+import { until } from '../../support/time/until.js';
 
 /** A single attempt may have to connect first, which takes long on a busy machine. */
 const PATIENT = { backendTimeoutMs: 60_000 };

@@ -7,7 +7,7 @@ import type { BrowserContextOptions, Page } from 'playwright-core';
 import type { ViewModel } from '../../../lib/features/diagnostics/survey/survey.interface.js';
 import { startApp } from '../../e2e/dashboard/applications.js';
 import { HangingBackend } from '../../e2e/dashboard/hanging.backend.js';
-import { until } from '../../support/until.js';
+import { until } from '../../support/time/until.js';
 import { expectAccessible, type OpenPage, useBrowser } from './browser.js';
 import { CALM, INCOMPLETE, selectKey, TROUBLED } from './fixtures.js';
 

@@ -2,9 +2,9 @@ import { execFile } from 'node:child_process';
 import { cpSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { StatusOutput } from '../../../lib/features/cli/json-output.interface.js';
-import { CompiledSources } from '../../support/compiled-sources.js';
-import { TestProcess } from '../../support/test-process.js';
-import { until } from '../../support/until.js';
+import { CompiledSources } from '../../support/processes/compiled-sources.js';
+import { TestProcess } from '../../support/processes/test-process.js';
+import { until } from '../../support/time/until.js';
 import type { Command } from './replica.process.js';
 
 /** Compiles the replica once, because each process would take a second for that. */

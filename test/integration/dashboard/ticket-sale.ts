@@ -2,7 +2,7 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
-import { NonRetryableError, until } from '../../support/until.js';
+import { NonRetryableError, until } from '../../support/time/until.js';
 
 const ROOT = join(import.meta.dirname, '../../..');
 

@@ -2,7 +2,7 @@ import { type INestApplication, type LoggerService } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { AppModule } from '../../../docs/snippets/orms/mongoose/app.module.js';
-import { type MongoDbServer, startMongoDb } from '../../support/mongodb-server.js';
+import { type MongoDbServer, startMongoDb } from '../../support/servers/mongodb-server.js';
 
 describe('two replicas of the Mongoose application of docs/backends/mongodb.md', () => {
   const apps: INestApplication[] = [];

@@ -3,9 +3,9 @@
 import { afterAll, beforeAll, expect, it } from '@jest/globals';
 import { AppModule } from '../../../docs/snippets/orms/typeorm/app.module.js';
 import { WalletsService } from '../../../docs/snippets/orms/typeorm/wallets.service.js';
-import { withApplication } from '../../support/documentation.js';
-import { type PostgresServer, startPostgres } from '../../support/postgres-server.js';
-import { type RedisServer, startRedisServer } from '../../support/redis-server.js';
+import { withApplication } from '../../support/repository/documentation.js';
+import { type PostgresServer, startPostgres } from '../../support/servers/postgres-server.js';
+import { type RedisServer, startRedisServer } from '../../support/servers/redis-server.js';
 
 let postgres: PostgresServer;
 let redis: RedisServer;

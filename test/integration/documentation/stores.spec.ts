@@ -9,11 +9,11 @@ import * as mysql from '../../../docs/snippets/mysql/app.module.js';
 import * as sharedMemory from '../../../docs/snippets/shared-memory/app.module.js';
 import { startWorker } from '../../../docs/snippets/shared-memory/lock-buffer.js';
 import * as sqlite from '../../../docs/snippets/sqlite/app.module.js';
-import { expectExclusion } from '../../support/documentation.js';
-import { startEtcd } from '../../support/etcd-server.js';
-import { startMariaDb } from '../../support/mariadb-server.js';
-import { startMongoDb } from '../../support/mongodb-server.js';
-import { describeWithSqlite } from '../../support/sqlite-node.js';
+import { describeWithSqlite } from '../../support/backends/sqlite-node.js';
+import { expectExclusion } from '../../support/repository/documentation.js';
+import { startEtcd } from '../../support/servers/etcd-server.js';
+import { startMariaDb } from '../../support/servers/mariadb-server.js';
+import { startMongoDb } from '../../support/servers/mongodb-server.js';
 
 describeWithSqlite(import.meta.filename, 'the modules of docs/backends', () => {
   const folder = mkdtempSync(join(tmpdir(), 'nestjs-locked-docs-'));

@@ -5,20 +5,14 @@ import { type AddressInfo, createServer as createTcpServer, type Server } from '
 import { setTimeout as sleep } from 'node:timers/promises';
 import { inspect } from 'node:util';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
-import type { EtcdBackendOptions } from '../../../lib/backends/etcd/index.js';
-import { EtcdStore } from '../../../lib/backends/etcd/etcd.store.js';
-import { type BackendClaim, CasBackend, type CasWrite } from '../../../lib/backends/index.js';
-import { type Clock, systemClock } from '../../../lib/utils/clock.js';
-import { isLockError, LockConfigError, LockManager } from '../../../lib/core/index.js';
 import { EtcdGateway, type EtcdSettings } from '../../../lib/backends/etcd/etcd-gateway.js';
 import { EtcdLeases } from '../../../lib/backends/etcd/etcd-leases.js';
+import { EtcdStore } from '../../../lib/backends/etcd/etcd.store.js';
+import type { EtcdBackendOptions } from '../../../lib/backends/etcd/index.js';
+import { type BackendClaim, CasBackend, type CasWrite } from '../../../lib/backends/index.js';
+import { isLockError, LockConfigError, LockManager } from '../../../lib/core/index.js';
 import { describeStoreConformance } from '../../../lib/testing/conformance/index.js';
-import { VirtualClock } from '../../support/virtual-clock.js';
-import { createCertificates } from '../../support/certificates.js';
-import { type EtcdServer, startEtcd } from '../../support/etcd-server.js';
-import { until } from '../../support/until.js';
-import type { TcpProxy } from '../../support/tcp-proxy.js';
-import { waitForStableCallCount, testChanges, testOptionalFeatures } from '../../support/suites/store-extras.js';
+import { type Clock, systemClock } from '../../../lib/utils/clock.js';
 import {
   A,
   afterTest,
@@ -30,7 +24,13 @@ import {
   captureError,
   stallConnections,
   watchKey,
-} from '../../support/store-setup.js';
+} from '../../support/backends/store-setup.js';
+import type { TcpProxy } from '../../support/proxies/tcp-proxy.js';
+import { createCertificates } from '../../support/servers/certificates.js';
+import { type EtcdServer, startEtcd } from '../../support/servers/etcd-server.js';
+import { waitForStableCallCount, testChanges, testOptionalFeatures } from '../../support/suites/store-extras.js';
+import { until } from '../../support/time/until.js';
+import { VirtualClock } from '../../support/time/virtual-clock.js';
 
 let server: EtcdServer;
 let prefixes = 0;

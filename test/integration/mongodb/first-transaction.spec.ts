@@ -3,7 +3,7 @@ import { type Connection, Mongoose, Schema } from 'mongoose';
 import { LockManager } from 'nestjs-locked';
 import { TestingBackend } from 'nestjs-locked/testing';
 import { fromMongoose } from 'nestjs-locked/transactions';
-import { type MongoDbServer, startMongoDb } from '../../support/mongodb-server.js';
+import { type MongoDbServer, startMongoDb } from '../../support/servers/mongodb-server.js';
 
 describe('the first Mongoose transaction after a start', () => {
   let server: MongoDbServer;

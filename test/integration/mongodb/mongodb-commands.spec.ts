@@ -10,8 +10,6 @@ import { createClientSource } from '../../../lib/backends/mongodb/client-source.
 import type { MongoBackendOptions } from '../../../lib/backends/mongodb/index.js';
 import { MongoStore } from '../../../lib/backends/mongodb/mongo.store.js';
 import { createWrite, getVersion } from '../../../lib/testing/conformance/store/store-calls.js';
-import { createCertificates } from '../../support/certificates.js';
-import { getMongoDbUrl, type MongoDbServer, REPLICA_SET_NAME, startMongoDb } from '../../support/mongodb-server.js';
 import {
   A,
   afterTest,
@@ -24,8 +22,15 @@ import {
   listKeys,
   startProxy,
   watchKey,
-} from '../../support/store-setup.js';
-import { until } from '../../support/until.js';
+} from '../../support/backends/store-setup.js';
+import { createCertificates } from '../../support/servers/certificates.js';
+import {
+  getMongoDbUrl,
+  type MongoDbServer,
+  REPLICA_SET_NAME,
+  startMongoDb,
+} from '../../support/servers/mongodb-server.js';
+import { until } from '../../support/time/until.js';
 
 const TIMEOUT_MS = 30_000;
 const MAJORITY = { w: 'majority', j: true, wtimeout: TIMEOUT_MS };

@@ -6,7 +6,6 @@ import type { MongoBackendOptions } from '../../../lib/backends/mongodb/index.js
 import { MongoStore } from '../../../lib/backends/mongodb/mongo.store.js';
 import { describeStoreConformance } from '../../../lib/testing/conformance/index.js';
 import { createWrite, getVersion, writeAll } from '../../../lib/testing/conformance/store/store-calls.js';
-import { getMongoDbUrl, type MongoDbServer, startMongoDb } from '../../support/mongodb-server.js';
 import {
   A,
   afterTest,
@@ -18,10 +17,11 @@ import {
   listKeys,
   startProxy,
   watchKey,
-} from '../../support/store-setup.js';
+} from '../../support/backends/store-setup.js';
+import { TcpProxy } from '../../support/proxies/tcp-proxy.js';
+import { getMongoDbUrl, type MongoDbServer, startMongoDb } from '../../support/servers/mongodb-server.js';
 import { testChanges, testOptionalFeatures, waitForStableCallCount } from '../../support/suites/store-extras.js';
-import { TcpProxy } from '../../support/tcp-proxy.js';
-import { until } from '../../support/until.js';
+import { until } from '../../support/time/until.js';
 
 const HOUR_MS = 3_600_000;
 

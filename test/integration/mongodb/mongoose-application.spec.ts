@@ -2,9 +2,9 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { LockManager } from 'nestjs-locked';
 import { MongoBackend } from 'nestjs-locked/mongodb';
-import { type MongoDbServer, startMongoDb } from '../../support/mongodb-server.js';
-import { TestProcess } from '../../support/test-process.js';
-import { NonRetryableError, until } from '../../support/until.js';
+import { TestProcess } from '../../support/processes/test-process.js';
+import { type MongoDbServer, startMongoDb } from '../../support/servers/mongodb-server.js';
+import { NonRetryableError, until } from '../../support/time/until.js';
 
 describe('a Mongoose application on two replicas', () => {
   let server: MongoDbServer;

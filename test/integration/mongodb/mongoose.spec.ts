@@ -5,9 +5,9 @@ import { type Connection, type Model, Mongoose } from 'mongoose';
 import { LockConfigError, LockManager, type RunOptions } from 'nestjs-locked';
 import { TestingBackend } from 'nestjs-locked/testing';
 import { currentTransaction, fromMongoose, type MongooseAdapterOptions } from 'nestjs-locked/transactions';
-import { captureError, CriticalSection } from '../../support/apps.js';
-import { type MongoDbServer, startMongoDb } from '../../support/mongodb-server.js';
-import { until } from '../../support/until.js';
+import { captureError, CriticalSection } from '../../support/applications/apps.js';
+import { type MongoDbServer, startMongoDb } from '../../support/servers/mongodb-server.js';
+import { until } from '../../support/time/until.js';
 
 const EXCLUSIVE: RunOptions = { transaction: true };
 const SHARED: RunOptions = { transaction: true, mode: 'shared' };

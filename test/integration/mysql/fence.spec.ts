@@ -1,6 +1,6 @@
 import { describe } from '@jest/globals';
-import { startMariaDb } from '../../support/mariadb-server.js';
-import { startMySql } from '../../support/mysql-server.js';
+import { startMariaDb } from '../../support/servers/mariadb-server.js';
+import { startMySql } from '../../support/servers/mysql-server.js';
 import { testChangedFenceTables } from '../../support/suites/changed-fence-tables.js';
 import { testFencedTransactions } from '../../support/suites/fenced-transactions.js';
 

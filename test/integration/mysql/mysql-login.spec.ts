@@ -2,8 +2,8 @@ import type { Socket } from 'node:net';
 import { it } from '@jest/globals';
 import { type Connection, createServer } from 'mysql2';
 import { MysqlStore } from '../../../lib/backends/mysql/mysql.store.js';
-import { findFreePort } from '../../support/free-port.js';
-import { afterTest, expectAdvice, closeAfterTest } from '../../support/store-setup.js';
+import { afterTest, expectAdvice, closeAfterTest } from '../../support/backends/store-setup.js';
+import { findFreePort } from '../../support/servers/free-port.js';
 
 /** Starts a server that answers each login with the demand to use this authentication plugin. Returns its URL. */
 async function startServer(plugin: string): Promise<{ readonly url: string; stop(): void }> {

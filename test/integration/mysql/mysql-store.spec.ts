@@ -14,9 +14,6 @@ import { LockBackendError, LockConfigError, LockManager } from '../../../lib/cor
 import { NotSentError } from '../../../lib/errors/not-sent.error.js';
 import { describeStoreConformance } from '../../../lib/testing/conformance/index.js';
 import { createWrite, getVersion, writeAll } from '../../../lib/testing/conformance/store/store-calls.js';
-import { type MariaDbServer, startMariaDb } from '../../support/mariadb-server.js';
-import { type MySqlServer, startMySql } from '../../support/mysql-server.js';
-import { testExpiryOfEdits, testOptionalFeatures } from '../../support/suites/store-extras.js';
 import {
   A,
   afterTest,
@@ -30,8 +27,11 @@ import {
   listKeys,
   stallConnections,
   getWrittenVersion,
-} from '../../support/store-setup.js';
-import { until } from '../../support/until.js';
+} from '../../support/backends/store-setup.js';
+import { type MariaDbServer, startMariaDb } from '../../support/servers/mariadb-server.js';
+import { type MySqlServer, startMySql } from '../../support/servers/mysql-server.js';
+import { testExpiryOfEdits, testOptionalFeatures } from '../../support/suites/store-extras.js';
+import { until } from '../../support/time/until.js';
 
 let server: MySqlServer | MariaDbServer;
 let admin: Connection;

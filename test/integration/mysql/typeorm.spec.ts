@@ -3,8 +3,8 @@ import { LockManager } from 'nestjs-locked';
 import { fromTypeOrm } from 'nestjs-locked/transactions';
 import { DataSource } from 'typeorm';
 import { MemoryBackend } from '../../../lib/backends/memory/index.js';
-import { type MariaDbServer, startMariaDb } from '../../support/mariadb-server.js';
-import { until } from '../../support/until.js';
+import { type MariaDbServer, startMariaDb } from '../../support/servers/mariadb-server.js';
+import { until } from '../../support/time/until.js';
 
 let server: MariaDbServer;
 let database: DataSource;

@@ -7,10 +7,10 @@ import { Controller, type INestApplication, Module, Param, Post } from '@nestjs/
 import { NestFactory } from '@nestjs/core';
 import { Locked, LockManager, LockModule } from 'nestjs-locked';
 import { RedisBackend } from 'nestjs-locked/redis';
-import { findFreePort } from '../../support/free-port.js';
-import { type NginxServer, startNginx } from '../../support/nginx-server.js';
-import { type RedisServer, startRedisServer } from '../../support/redis-server.js';
-import { until } from '../../support/until.js';
+import { findFreePort } from '../../support/servers/free-port.js';
+import { type NginxServer, startNginx } from '../../support/servers/nginx-server.js';
+import { type RedisServer, startRedisServer } from '../../support/servers/redis-server.js';
+import { until } from '../../support/time/until.js';
 
 /** The settings that the documentation shows, for replicas on these ports. */
 function documentedSettings(ports: readonly number[]): string {

@@ -5,9 +5,9 @@ import { CasBackend } from '../../../lib/backends/index.js';
 import { LockManager } from '../../../lib/core/index.js';
 import { breakTheLock } from '../../../sample/07-transactions/break-the-lock.js';
 import { openDatabase } from '../../../sample/07-transactions/open-database.js';
-import { startPgbouncer } from '../../support/pgbouncer.js';
-import { openStore, server } from '../../support/postgres-setup.js';
-import { A, afterTest, createTableName, closeAfterTest } from '../../support/store-setup.js';
+import { openStore, server } from '../../support/backends/postgres-setup.js';
+import { A, afterTest, createTableName, closeAfterTest } from '../../support/backends/store-setup.js';
+import { startPgbouncer } from '../../support/servers/pgbouncer.js';
 
 describe('a connection of PostgreSQL', () => {
   it('is left as it is if it belongs to a pooler', async () => {

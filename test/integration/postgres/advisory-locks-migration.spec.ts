@@ -6,10 +6,10 @@ import { fromTypeOrm } from 'nestjs-locked/transactions';
 import { DataSource, type EntityManager } from 'typeorm';
 import { Wallet } from '../../../docs/snippets/migration/advisory-locks/wallet.entity.js';
 import { WalletsService as During } from '../../../docs/snippets/migration/advisory-locks/wallets.service.js';
-import { createRootModule } from '../../support/create-root-module.js';
-import { withApplication } from '../../support/documentation.js';
-import { inOpenTransaction, server } from '../../support/postgres-setup.js';
-import { until } from '../../support/until.js';
+import { createRootModule } from '../../support/applications/create-root-module.js';
+import { inOpenTransaction, server } from '../../support/backends/postgres-setup.js';
+import { withApplication } from '../../support/repository/documentation.js';
+import { until } from '../../support/time/until.js';
 
 type Wallets = Pick<During, 'deposit'>;
 

@@ -2,8 +2,8 @@ import { describe, expect, it } from '@jest/globals';
 import { AppModule } from '../../../docs/snippets/postgres/app.module.js';
 import { RECORD_KEY_PREFIX } from '../../../lib/backends/cas/cas-store.interface.js';
 import { REPORT_PREFIX } from '../../../lib/features/diagnostics/reports/process-report.js';
-import { expectExclusion } from '../../support/documentation.js';
-import { startPostgres } from '../../support/postgres-server.js';
+import { expectExclusion } from '../../support/repository/documentation.js';
+import { startPostgres } from '../../support/servers/postgres-server.js';
 
 const REPORTS = RECORD_KEY_PREFIX + REPORT_PREFIX;
 

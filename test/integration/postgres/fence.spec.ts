@@ -1,5 +1,5 @@
 import { describe } from '@jest/globals';
-import { startPostgres } from '../../support/postgres-server.js';
+import { startPostgres } from '../../support/servers/postgres-server.js';
 import { testChangedFenceTables } from '../../support/suites/changed-fence-tables.js';
 import { testFencedTransactions } from '../../support/suites/fenced-transactions.js';
 

@@ -5,11 +5,11 @@ import { Injectable, type Type } from '@nestjs/common';
 import { LockService } from 'nestjs-locked';
 import { Pool } from 'pg';
 import { WalletsService } from '../../../docs/snippets/failures/wallets.service.js';
-import { createRootModule } from '../../support/create-root-module.js';
-import { withApplication } from '../../support/documentation.js';
-import { server } from '../../support/postgres-setup.js';
-import { ROOT } from '../../support/source.js';
-import { until } from '../../support/until.js';
+import { createRootModule } from '../../support/applications/create-root-module.js';
+import { server } from '../../support/backends/postgres-setup.js';
+import { withApplication } from '../../support/repository/documentation.js';
+import { ROOT } from '../../support/repository/source.js';
+import { until } from '../../support/time/until.js';
 
 /** Makes the mistake that the page warns of: it checks the token only on the write. */
 @Injectable()

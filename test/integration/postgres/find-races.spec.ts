@@ -2,8 +2,8 @@ import { expect, it } from '@jest/globals';
 import { LockService } from 'nestjs-locked';
 import { TestingBackend } from 'nestjs-locked/testing';
 import { expectNoRace } from '../../../docs/snippets/testing/expect-no-race.js';
-import { startPostgres } from '../../support/postgres-server.js';
-import { until } from '../../support/until.js';
+import { startPostgres } from '../../support/servers/postgres-server.js';
+import { until } from '../../support/time/until.js';
 
 it('the test of docs/testing.md finds a lock that ends before the commit', async () => {
   const postgres = await startPostgres();

@@ -3,10 +3,17 @@ import { CasBackend } from '../../../lib/backends/index.js';
 import { postgresTableSql } from '../../../lib/backends/postgres/index.js';
 import type { PostgresStore } from '../../../lib/backends/postgres/postgres.store.js';
 import { createWrite, getVersion } from '../../../lib/testing/conformance/store/store-calls.js';
-import { inOpenTransaction, openStore, server } from '../../support/postgres-setup.js';
-import { A, B, closeAfterTest, createTableName, getWrittenVersion, listKeys } from '../../support/store-setup.js';
-import { until } from '../../support/until.js';
-import { VirtualClock } from '../../support/virtual-clock.js';
+import { inOpenTransaction, openStore, server } from '../../support/backends/postgres-setup.js';
+import {
+  A,
+  B,
+  closeAfterTest,
+  createTableName,
+  getWrittenVersion,
+  listKeys,
+} from '../../support/backends/store-setup.js';
+import { until } from '../../support/time/until.js';
+import { VirtualClock } from '../../support/time/virtual-clock.js';
 
 const HOUR_MS = 3_600_000;
 const PAST = `now() - interval '1 second'`;

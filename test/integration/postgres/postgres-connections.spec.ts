@@ -6,9 +6,6 @@ import type { PostgresBackendOptions } from '../../../lib/backends/postgres/inde
 import { PostgresPool } from '../../../lib/backends/postgres/postgres-pool.js';
 import { PostgresStore } from '../../../lib/backends/postgres/postgres.store.js';
 import { isLockError, LockConfigError } from '../../../lib/core/index.js';
-import { COMMAND_TIMEOUT_MS } from '../../support/fake-timeouts.js';
-import { until } from '../../support/until.js';
-import { waitForStableCallCount, testChanges } from '../../support/suites/store-extras.js';
 import {
   countBlocked,
   createOptions,
@@ -17,7 +14,7 @@ import {
   server,
   stopTimers,
   waitForBlocked,
-} from '../../support/postgres-setup.js';
+} from '../../support/backends/postgres-setup.js';
 import {
   A,
   afterTest,
@@ -28,8 +25,11 @@ import {
   stallConnections,
   getWrittenVersion,
   watchKey,
-} from '../../support/store-setup.js';
-import { flushPromises } from '../../support/virtual-clock.js';
+} from '../../support/backends/store-setup.js';
+import { waitForStableCallCount, testChanges } from '../../support/suites/store-extras.js';
+import { COMMAND_TIMEOUT_MS } from '../../support/time/fake-timeouts.js';
+import { until } from '../../support/time/until.js';
+import { flushPromises } from '../../support/time/virtual-clock.js';
 
 beforeAll(() =>
   server.admin.query(`CREATE ROLE "needs a password" LOGIN PASSWORD 'secret'; CREATE ROLE "not welcome" LOGIN`),

@@ -4,8 +4,8 @@ import { beforeAll, describe, expect, it } from '@jest/globals';
 import { postgresTableSql } from '../../../lib/backends/postgres/index.js';
 import type { PostgresStore } from '../../../lib/backends/postgres/postgres.store.js';
 import { createWrite, getVersion, writeAll } from '../../../lib/testing/conformance/store/store-calls.js';
-import { createOptions, openStore, server } from '../../support/postgres-setup.js';
-import { A, B, createTableName, expectAdvice, getWrittenVersion } from '../../support/store-setup.js';
+import { createOptions, openStore, server } from '../../support/backends/postgres-setup.js';
+import { A, B, createTableName, expectAdvice, getWrittenVersion } from '../../support/backends/store-setup.js';
 
 /** Runs SQL in which `locks` stands for the name of the table. */
 async function runOn(table: string, sql: string): Promise<void> {

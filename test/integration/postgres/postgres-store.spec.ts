@@ -10,8 +10,6 @@ import { LockConfigError, LockManager } from '../../../lib/core/index.js';
 import { NotSentError } from '../../../lib/errors/not-sent.error.js';
 import { describeStoreConformance } from '../../../lib/testing/conformance/index.js';
 import { createWrite, getVersion, writeAll } from '../../../lib/testing/conformance/store/store-calls.js';
-import { until } from '../../support/until.js';
-import { testExpiryOfEdits, testOptionalFeatures } from '../../support/suites/store-extras.js';
 import {
   countBlocked,
   inOpenTransaction,
@@ -20,7 +18,7 @@ import {
   server,
   stopTimers,
   waitForBlocked,
-} from '../../support/postgres-setup.js';
+} from '../../support/backends/postgres-setup.js';
 import {
   A,
   afterTest,
@@ -31,7 +29,9 @@ import {
   createTableName,
   closeAfterTest,
   getWrittenVersion,
-} from '../../support/store-setup.js';
+} from '../../support/backends/store-setup.js';
+import { testExpiryOfEdits, testOptionalFeatures } from '../../support/suites/store-extras.js';
+import { until } from '../../support/time/until.js';
 
 /** Returns how many statements have been waiting for a lock of the server for longer than the store's short timeout. */
 async function countLongWaits(): Promise<number> {

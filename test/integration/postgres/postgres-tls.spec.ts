@@ -3,8 +3,6 @@ import { chownSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { beforeAll, describe, expect, it, jest } from '@jest/globals';
-import { createCertificates } from '../../support/certificates.js';
-import { COMMAND_TIMEOUT_MS } from '../../support/fake-timeouts.js';
 import {
   createOptions,
   inOpenTransaction,
@@ -12,9 +10,11 @@ import {
   server,
   stopTimers,
   waitForBlocked,
-} from '../../support/postgres-setup.js';
-import { captureError, expectAdvice } from '../../support/store-setup.js';
-import { until } from '../../support/until.js';
+} from '../../support/backends/postgres-setup.js';
+import { captureError, expectAdvice } from '../../support/backends/store-setup.js';
+import { createCertificates } from '../../support/servers/certificates.js';
+import { COMMAND_TIMEOUT_MS } from '../../support/time/fake-timeouts.js';
+import { until } from '../../support/time/until.js';
 
 let ca: string;
 beforeAll(async () => {
@@ -62,7 +62,7 @@ describe('a connection to PostgreSQL with TLS', () => {
       const options = ${JSON.stringify(options)};
       const store = new PostgresStore({ options, createTable: true, commandTimeoutMs: 60_000 });
       console.log(await store.read('key'));`;
-    const args = ['--import', './test/support/typescript.mjs', '--input-type=module', '--eval', program];
+    const args = ['--import', './test/support/processes/typescript.mjs', '--input-type=module', '--eval', program];
     const cwd = join(import.meta.dirname, '../../..');
     const { stdout } = await promisify(execFile)(process.execPath, args, { cwd, timeout: 100_000 });
     expect(stdout).toContain('null');

@@ -4,7 +4,7 @@ import { DataSource } from 'typeorm';
 import { AppModule } from '../../../docs/snippets/orms/typeorm/app.module.js';
 import { WalletsService } from '../../../docs/snippets/orms/typeorm/wallets.service.js';
 import { withoutLocks } from '../../../docs/snippets/rolled-back-tests/without-locks.js';
-import { type PostgresServer, startPostgres } from '../../support/postgres-server.js';
+import { type PostgresServer, startPostgres } from '../../support/servers/postgres-server.js';
 
 // The recipe of docs/testing.md, with the application of docs/transactions.md.
 

@@ -9,10 +9,10 @@ import { PostgresBackend } from 'nestjs-locked/postgres';
 import { Pool } from 'pg';
 import { GiftsService } from '../../../docs/snippets/single-use-link/gifts.service.js';
 import { LinksService } from '../../../docs/snippets/single-use-link/links.service.js';
-import { HttpProvider } from '../../support/http-provider.js';
-import { type PostgresServer, startPostgres } from '../../support/postgres-server.js';
-import { Replicas } from '../../support/replicas.js';
-import { ROOT } from '../../support/source.js';
+import { HttpProvider } from '../../support/applications/http-provider.js';
+import { Replicas } from '../../support/applications/replicas.js';
+import { ROOT } from '../../support/repository/source.js';
+import { type PostgresServer, startPostgres } from '../../support/servers/postgres-server.js';
 
 const CLICKS = 20;
 

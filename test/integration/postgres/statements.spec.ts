@@ -1,9 +1,9 @@
 import { expect, it, jest } from '@jest/globals';
 import pg from 'pg';
 import { CasBackend } from '../../../lib/backends/index.js';
-import { prepareConcurrentRequests } from '../../support/concurrent-requests.js';
-import { openStore } from '../../support/postgres-setup.js';
-import { afterTest } from '../../support/store-setup.js';
+import { prepareConcurrentRequests } from '../../support/backends/concurrent-requests.js';
+import { openStore } from '../../support/backends/postgres-setup.js';
+import { afterTest } from '../../support/backends/store-setup.js';
 
 it('sends at most 0.2 statements for each of many concurrent HTTP requests', async () => {
   const requestCount = 64;

@@ -5,10 +5,10 @@ import { drizzle } from 'drizzle-orm/node-postgres';
 import { type LockService, LockManager } from 'nestjs-locked';
 import { fenceTableSql, fromDrizzle } from 'nestjs-locked/transactions';
 import { Client, type Pool } from 'pg';
-import { MemoryBackend } from '../../../lib/backends/memory/index.js';
 import { DatabaseService } from '../../../docs/snippets/transactions/database.service.js';
 import { WalletsService } from '../../../docs/snippets/transactions/wallets.service.js';
-import { type PostgresServer, startPostgres } from '../../support/postgres-server.js';
+import { MemoryBackend } from '../../../lib/backends/memory/index.js';
+import { type PostgresServer, startPostgres } from '../../support/servers/postgres-server.js';
 
 describe('a fenced transaction on PostgreSQL', () => {
   const locks = new LockManager({ backend: new MemoryBackend() }) as unknown as LockService;

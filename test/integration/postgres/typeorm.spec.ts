@@ -11,9 +11,9 @@ import {
   Transactional,
 } from 'typeorm-transactional';
 import { MemoryBackend } from '../../../lib/backends/memory/index.js';
-import { LogCollector, startHttpApp, startApp } from '../../support/apps.js';
-import { type PostgresServer, startPostgres } from '../../support/postgres-server.js';
-import { until } from '../../support/until.js';
+import { LogCollector, startHttpApp, startApp } from '../../support/applications/apps.js';
+import { type PostgresServer, startPostgres } from '../../support/servers/postgres-server.js';
+import { until } from '../../support/time/until.js';
 
 const Wallet = new EntitySchema<{ id: number; balance: number }>({
   name: 'wallet',

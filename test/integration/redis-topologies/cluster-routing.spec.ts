@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, expect, it } from '@jest/globals';
 import { Cluster } from 'ioredis';
 import { RedisBackend } from 'nestjs-locked/redis';
-import { type RedisCluster, startRedisCluster } from '../../support/redis-cluster.js';
+import { type RedisCluster, startRedisCluster } from '../../support/servers/redis-cluster.js';
 
 let cluster: RedisCluster;
 let client: Cluster;

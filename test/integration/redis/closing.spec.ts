@@ -3,8 +3,8 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { describe, expect } from '@jest/globals';
 import { Redis } from 'ioredis';
-import { CLOSED_PORT, it } from '../../support/test-redis.js';
-import { until } from '../../support/until.js';
+import { CLOSED_PORT, it } from '../../support/backends/test-redis.js';
+import { until } from '../../support/time/until.js';
 
 describe('a lock manager on Redis', () => {
   it('closes at once if its requests were never sent, because no server listens', async (redis) => {
@@ -29,7 +29,7 @@ describe('a lock manager on Redis', () => {
   });
 
   it('leaves no lock behind after process.exit(), and no claim that joined last', async ({ server, admin }) => {
-    const args = ['--import', join(import.meta.dirname, '../../support/typescript.mjs')];
+    const args = ['--import', join(import.meta.dirname, '../../support/processes/typescript.mjs')];
     await promisify(execFile)(process.execPath, [...args, join(import.meta.dirname, 'exit.process.ts'), server.url]);
     await until('the server has read all that the process has sent', async () =>
       (await admin.info('clients')).includes('connected_clients:1\r\n'),

@@ -1,8 +1,8 @@
 import { setMaxListeners } from 'node:events';
 import { describe, expect } from '@jest/globals';
 import { type LockManager } from '../../../lib/index.js';
-import { type RecordedCommand } from '../../support/command-recorder.js';
-import { it, type TestRedis, untilWaiting } from '../../support/test-redis.js';
+import { type RecordedCommand } from '../../support/backends/command-recorder.js';
+import { it, type TestRedis, untilWaiting } from '../../support/backends/test-redis.js';
 
 /** No renewal is due while a test runs on the real clock. */
 const LEASE_MS = 600_000;

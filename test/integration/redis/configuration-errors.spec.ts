@@ -3,10 +3,10 @@ import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import { afterAll, beforeAll, describe, expect, jest } from '@jest/globals';
 import { type Redis } from 'ioredis';
 import { createClient } from 'redis';
-import { LockConfigError } from '../../../lib/index.js';
 import { type RedisConnection } from '../../../lib/backends/redis/index.js';
-import { it, type TestRedis, untilWaiting } from '../../support/test-redis.js';
-import { until } from '../../support/until.js';
+import { LockConfigError } from '../../../lib/index.js';
+import { it, type TestRedis, untilWaiting } from '../../support/backends/test-redis.js';
+import { until } from '../../support/time/until.js';
 
 const CLIENTS: Record<string, (url: string) => RedisConnection> = {
   ioredis: (url) => ({ url }),

@@ -2,9 +2,9 @@ import { once } from 'node:events';
 import { type AddressInfo, createServer } from 'node:net';
 import { join } from 'node:path';
 import { describe, expect } from '@jest/globals';
-import { killSubscribers } from '../../support/command-recorder.js';
-import { it, untilWaiting } from '../../support/test-redis.js';
-import { until } from '../../support/until.js';
+import { killSubscribers } from '../../support/backends/command-recorder.js';
+import { it, untilWaiting } from '../../support/backends/test-redis.js';
+import { until } from '../../support/time/until.js';
 
 /** The first byte that a TLS client sends. */
 const TLS_HANDSHAKE = 0x16;

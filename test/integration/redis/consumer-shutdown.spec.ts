@@ -14,9 +14,9 @@ import BullQueue from 'bull';
 import { Queue as BullMqQueue } from 'bullmq';
 import { Locked, LockModule } from 'nestjs-locked';
 import { RedisBackend } from 'nestjs-locked/redis';
-import { createApp, LogCollector } from '../../support/apps.js';
-import { type RedisServer, startRedisServer } from '../../support/redis-server.js';
-import { until } from '../../support/until.js';
+import { createApp, LogCollector } from '../../support/applications/apps.js';
+import { type RedisServer, startRedisServer } from '../../support/servers/redis-server.js';
+import { until } from '../../support/time/until.js';
 
 const BACKLOG = Array.from({ length: 5_000 }, (_, id) => id);
 const CONCURRENCY = 5;

@@ -1,6 +1,6 @@
 import { describe, expect } from '@jest/globals';
-import { matchCalls } from '../../support/redis-proxy.js';
-import { it, untilWaiting } from '../../support/test-redis.js';
+import { it, untilWaiting } from '../../support/backends/test-redis.js';
+import { matchCalls } from '../../support/proxies/redis-proxy.js';
 
 describe('the Redis backend', () => {
   it('serves the waiters soon after Redis was restarted without its data', async (redis) => {

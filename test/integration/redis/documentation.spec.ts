@@ -6,8 +6,8 @@ import { LockService } from 'nestjs-locked';
 import * as multipleBackends from '../../../docs/snippets/multiple-backends/app.module.js';
 import { ThumbnailsService } from '../../../docs/snippets/multiple-backends/thumbnails.service.js';
 import { AppModule } from '../../../docs/snippets/redis/app.module.js';
-import { expectExclusion, withApplication } from '../../support/documentation.js';
-import { type RedisServer, startRedisServer } from '../../support/redis-server.js';
+import { expectExclusion, withApplication } from '../../support/repository/documentation.js';
+import { type RedisServer, startRedisServer } from '../../support/servers/redis-server.js';
 
 const folder = mkdtempSync(join(tmpdir(), 'nestjs-locked-docs-'));
 let redis: RedisServer | undefined;

@@ -1,7 +1,7 @@
 import { afterAll, beforeAll } from '@jest/globals';
 import { describeEntryPoints } from '../../e2e/entry-points/describe-entry-points.js';
 import { entriesWithRedis } from '../../e2e/entry-points/entries/with-redis.js';
-import { type RedisServer, startRedisServer } from '../../support/redis-server.js';
+import { type RedisServer, startRedisServer } from '../../support/servers/redis-server.js';
 
 let redis: RedisServer | undefined;
 

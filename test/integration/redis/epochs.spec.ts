@@ -1,5 +1,5 @@
 import { describe, expect } from '@jest/globals';
-import { CLOSED_PORT, it, type TestRedis, untilWaiting } from '../../support/test-redis.js';
+import { CLOSED_PORT, it, type TestRedis, untilWaiting } from '../../support/backends/test-redis.js';
 
 describe('a claim on Redis when a server becomes the primary', () => {
   it('gets a new sequence, above all that were given before, because those may have been granted', async (redis) => {

@@ -17,9 +17,9 @@ import { FastifyAdapter } from '@nestjs/platform-fastify';
 import { Test } from '@nestjs/testing';
 import { Locked, LockModule } from 'nestjs-locked';
 import { RedisBackend } from 'nestjs-locked/redis';
-import { type RedisServer, startRedisServer } from '../../support/redis-server.js';
-import { until } from '../../support/until.js';
-import { LogCollector } from '../../support/apps.js';
+import { LogCollector } from '../../support/applications/apps.js';
+import { type RedisServer, startRedisServer } from '../../support/servers/redis-server.js';
+import { until } from '../../support/time/until.js';
 
 const CLIENTS = 50;
 /** No limit is reached on a slow machine. A shutdown that waits for `drainMs` still fails the test. */

@@ -1,8 +1,8 @@
 import { describe, expect } from '@jest/globals';
-import { COMMAND_TIMEOUT_MS } from '../../support/fake-timeouts.js';
-import { it } from '../../support/test-redis.js';
-import { until } from '../../support/until.js';
-import { VirtualClock } from '../../support/virtual-clock.js';
+import { it } from '../../support/backends/test-redis.js';
+import { COMMAND_TIMEOUT_MS } from '../../support/time/fake-timeouts.js';
+import { until } from '../../support/time/until.js';
+import { VirtualClock } from '../../support/time/virtual-clock.js';
 
 // The tests in which a holder loses its connection are in test/fault-injection/redis.
 describe('a half-open connection to Redis, which loses messages without an error', () => {

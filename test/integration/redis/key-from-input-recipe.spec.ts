@@ -4,9 +4,9 @@ import { LockInterceptor, LockService } from 'nestjs-locked';
 import { AppModule } from '../../../docs/snippets/key-from-input/app.module.js';
 import { CouponsController } from '../../../docs/snippets/key-from-input/coupons.controller.js';
 import { DraftsController } from '../../../docs/snippets/key-from-input/drafts.controller.js';
-import { type RedisServer, startRedisServer } from '../../support/redis-server.js';
-import { Replicas } from '../../support/replicas.js';
-import { until } from '../../support/until.js';
+import { Replicas } from '../../support/applications/replicas.js';
+import { type RedisServer, startRedisServer } from '../../support/servers/redis-server.js';
+import { until } from '../../support/time/until.js';
 
 const ID = '0b9f6c1e-3a52-4d7b-9c0e-5f2a8d41e7ab';
 const INVALID_VALUES = [undefined, null, '', 'A'.repeat(2_000), '\ud800', 7, [ID], { toString: 1 }];

@@ -6,11 +6,11 @@ import { ClientTCP, MessagePattern, Transport } from '@nestjs/microservices';
 import { Locked, LockInterceptor, LockModule, LockService } from 'nestjs-locked';
 import { RedisBackend } from 'nestjs-locked/redis';
 import { lastValueFrom, map, type Observable, of, toArray } from 'rxjs';
-import { type HttpClient, startHttpApp } from '../../support/apps.js';
-import { CommandRecorder } from '../../support/command-recorder.js';
-import { prepareConcurrentRequests } from '../../support/concurrent-requests.js';
-import { COMMAND_TIMEOUT_MS } from '../../support/fake-timeouts.js';
-import { type RedisServer, startRedisServer } from '../../support/redis-server.js';
+import { type HttpClient, startHttpApp } from '../../support/applications/apps.js';
+import { CommandRecorder } from '../../support/backends/command-recorder.js';
+import { prepareConcurrentRequests } from '../../support/backends/concurrent-requests.js';
+import { type RedisServer, startRedisServer } from '../../support/servers/redis-server.js';
+import { COMMAND_TIMEOUT_MS } from '../../support/time/fake-timeouts.js';
 
 /** A call waits for its release even on a busy machine. */
 const OPTIONS = { backendTimeoutMs: 600_000 };

@@ -1,8 +1,8 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { describe, expect } from '@jest/globals';
-import { type RedisServer } from '../../support/redis-server.js';
-import { until } from '../../support/until.js';
-import { it, untilWaiting } from '../../support/test-redis.js';
+import { it, untilWaiting } from '../../support/backends/test-redis.js';
+import { type RedisServer } from '../../support/servers/redis-server.js';
+import { until } from '../../support/time/until.js';
 
 // The proxy is like a virtual address: new connections lead to the new primary, and open ones stay with the old one.
 describe('a primary that is replaced behind its address', () => {

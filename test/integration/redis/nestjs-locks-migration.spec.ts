@@ -8,10 +8,16 @@ import { RedisBackend } from 'nestjs-locked/redis';
 import { ZooKeeperBackend } from 'nestjs-locked/zookeeper';
 import { convertToken } from '../../../docs/snippets/nestjs-locks/convert-token.js';
 import { StockService } from '../../../docs/snippets/nestjs-locks/stock.service.js';
-import { FaultyNetwork } from '../../support/test-cluster.js';
-import { captureError, advanceSeconds, getQueueCounts, startHttpApp, freezeTime } from '../../support/apps.js';
-import { type RedisServer, startRedisServer } from '../../support/redis-server.js';
-import { until } from '../../support/until.js';
+import {
+  captureError,
+  advanceSeconds,
+  getQueueCounts,
+  startHttpApp,
+  freezeTime,
+} from '../../support/applications/apps.js';
+import { FaultyNetwork } from '../../support/backends/test-cluster.js';
+import { type RedisServer, startRedisServer } from '../../support/servers/redis-server.js';
+import { until } from '../../support/time/until.js';
 
 /** Stands for the class of `@nestjs/locks`, which is not installed here. */
 class LocksStorage {

@@ -1,11 +1,11 @@
 import { describe, expect } from '@jest/globals';
 import { createClient, createSentinel } from 'redis';
 import { LockBackendError } from '../../../lib/core/index.js';
-import { COMMAND_TIMEOUT_MS } from '../../support/fake-timeouts.js';
-import { killSubscribers } from '../../support/command-recorder.js';
-import { until } from '../../support/until.js';
-import { VirtualClock } from '../../support/virtual-clock.js';
-import { it, type TestRedis, untilWaiting } from '../../support/test-redis.js';
+import { killSubscribers } from '../../support/backends/command-recorder.js';
+import { it, type TestRedis, untilWaiting } from '../../support/backends/test-redis.js';
+import { COMMAND_TIMEOUT_MS } from '../../support/time/fake-timeouts.js';
+import { until } from '../../support/time/until.js';
+import { VirtualClock } from '../../support/time/virtual-clock.js';
 
 describe('a lock manager with a client of node-redis', () => {
   it('connects again, and is notified again, after its connections were cut', async (redis) => {

@@ -1,6 +1,6 @@
 import { describe, expect } from '@jest/globals';
 import { LockBackendError } from '../../../lib/core/index.js';
-import { it, type TestRedis, untilWaiting } from '../../support/test-redis.js';
+import { it, type TestRedis, untilWaiting } from '../../support/backends/test-redis.js';
 
 describe('Redis that is out of memory, and must not evict keys,', () => {
   it('refuses to grant a held lock, which is still renewed and released', async (redis) => {

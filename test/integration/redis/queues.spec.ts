@@ -2,8 +2,8 @@ import { randomUUID } from 'node:crypto';
 import { describe, expect } from '@jest/globals';
 import { type BackendClaim, type ClaimRequest, type ClaimStatus } from '../../../lib/backends/index.js';
 import { type RedisBackend } from '../../../lib/backends/redis/index.js';
-import { until } from '../../support/until.js';
-import { it } from '../../support/test-redis.js';
+import { it } from '../../support/backends/test-redis.js';
+import { until } from '../../support/time/until.js';
 
 const QUEUE = 'nestjs-locked:{0}:queue:a';
 

@@ -5,11 +5,11 @@ import { afterAll, beforeAll, describe, expect, it, jest } from '@jest/globals';
 import type { INestApplication } from '@nestjs/common';
 import { LockService } from 'nestjs-locked';
 import { AppModule } from '../../../docs/snippets/quick-start/app.module.js';
-import { withApplication } from '../../support/documentation.js';
-import { type RedisServer, startRedisServer } from '../../support/redis-server.js';
-import { ROOT } from '../../support/source.js';
-import { trackPromise } from '../../support/test-cluster.js';
-import { until } from '../../support/until.js';
+import { trackPromise } from '../../support/backends/test-cluster.js';
+import { withApplication } from '../../support/repository/documentation.js';
+import { ROOT } from '../../support/repository/source.js';
+import { type RedisServer, startRedisServer } from '../../support/servers/redis-server.js';
+import { until } from '../../support/time/until.js';
 
 const KEY = 'order:7';
 

@@ -1,8 +1,8 @@
 import { describe, expect } from '@jest/globals';
 import { type RedisBackend } from '../../../lib/backends/redis/index.js';
+import { it, type TestRedis } from '../../support/backends/test-redis.js';
 import { readMinimalPermissions } from '../../support/suites/redis-conformance.js';
-import { it, type TestRedis } from '../../support/test-redis.js';
-import { until } from '../../support/until.js';
+import { until } from '../../support/time/until.js';
 
 const INDEX = 'nestjs-locked:{0}:records:job';
 const HOUR_MS = 3_600_000;

@@ -2,8 +2,8 @@ import { describe, expect } from '@jest/globals';
 import { type BackendClaim, type ClaimRequest, type ReservationResponse } from '../../../lib/backends/index.js';
 import { type RedisBackend } from '../../../lib/backends/redis/index.js';
 import { systemClock } from '../../../lib/utils/clock.js';
-import { it } from '../../support/test-redis.js';
-import { until } from '../../support/until.js';
+import { it } from '../../support/backends/test-redis.js';
+import { until } from '../../support/time/until.js';
 
 const QUEUE = 'nestjs-locked:{0}:queue:a';
 const LAST = 'nestjs-locked:{0}:last';

@@ -5,10 +5,10 @@ import { LockBackendError, Locked, LockNotAcquiredError } from 'nestjs-locked';
 import { RedisBackend } from 'nestjs-locked/redis';
 import { BalancesRepository } from '../../../docs/snippets/migration/set-nx/balances.repository.js';
 import { WalletsService as During } from '../../../docs/snippets/migration/set-nx/wallets.service.js';
-import { createRootModule } from '../../support/create-root-module.js';
-import { withApplication } from '../../support/documentation.js';
-import { type RedisServer, startRedisServer } from '../../support/redis-server.js';
-import { until } from '../../support/until.js';
+import { createRootModule } from '../../support/applications/create-root-module.js';
+import { withApplication } from '../../support/repository/documentation.js';
+import { type RedisServer, startRedisServer } from '../../support/servers/redis-server.js';
+import { until } from '../../support/time/until.js';
 
 type Wallets = Pick<During, 'deposit'>;
 

@@ -5,10 +5,10 @@ import { AppModule } from '../../../docs/snippets/single-flight/app.module.js';
 import { RefreshTokensRepository } from '../../../docs/snippets/single-flight/refresh-tokens.repository.js';
 import { SingleFlightService } from '../../../docs/snippets/single-flight/single-flight.service.js';
 import { TokensService } from '../../../docs/snippets/single-flight/tokens.service.js';
-import { HttpProvider } from '../../support/http-provider.js';
-import { type RedisServer, startRedisServer } from '../../support/redis-server.js';
-import { Replicas } from '../../support/replicas.js';
-import { until } from '../../support/until.js';
+import { HttpProvider } from '../../support/applications/http-provider.js';
+import { Replicas } from '../../support/applications/replicas.js';
+import { type RedisServer, startRedisServer } from '../../support/servers/redis-server.js';
+import { until } from '../../support/time/until.js';
 
 const CALLERS = 40;
 const FAILURE = [502, expect.objectContaining({ message: 'The external service is unavailable' })];

@@ -4,10 +4,10 @@ import { expect, it } from '@jest/globals';
 import { Injectable, Module } from '@nestjs/common';
 import { Locked, LockModule, LockService } from 'nestjs-locked';
 import { RedisBackend } from 'nestjs-locked/redis';
-import { withApplication } from '../../support/documentation.js';
-import { startRedisServer } from '../../support/redis-server.js';
-import { ROOT } from '../../support/source.js';
-import { until } from '../../support/until.js';
+import { withApplication } from '../../support/repository/documentation.js';
+import { ROOT } from '../../support/repository/source.js';
+import { startRedisServer } from '../../support/servers/redis-server.js';
+import { until } from '../../support/time/until.js';
 
 @Injectable()
 class SearchService {
@@ -25,7 +25,7 @@ it('the standalone script and a locked method exclude each other, and the script
   })
   class AppModule {}
 
-  const args = ['--import', './test/support/typescript.mjs', 'docs/snippets/standalone-script/reindex.mjs'];
+  const args = ['--import', './test/support/processes/typescript.mjs', 'docs/snippets/standalone-script/reindex.mjs'];
   const options = { cwd: ROOT, env: { ...process.env, REDIS_URL: redis.url }, timeout: 100_000 };
   try {
     await withApplication(AppModule, async (app) => {

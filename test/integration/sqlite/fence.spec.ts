@@ -5,10 +5,10 @@ import { DataSource, EntitySchema } from 'typeorm';
 import { addTransactionalDataSource, initializeTransactionalContext, runInTransaction } from 'typeorm-transactional';
 import { LockManager, type RunOptions } from 'nestjs-locked';
 import { afterCommit, fence, FencedTransactions, fromTypeOrm, withoutTransaction } from 'nestjs-locked/transactions';
-import { BrokenBackend } from '../../../sample/07-transactions/broken.backend.js';
 import { MemoryBackend } from '../../../lib/backends/memory/index.js';
 import { loadSqlite, type SqliteDatabase } from '../../../lib/backends/sqlite/sqlite.driver.js';
-import { describeWithSqlite } from '../../support/sqlite-node.js';
+import { BrokenBackend } from '../../../sample/07-transactions/broken.backend.js';
+import { describeWithSqlite } from '../../support/backends/sqlite-node.js';
 
 const TABLE = 'nestjs_locked_fences';
 const inTransaction: RunOptions = { transaction: true };

@@ -15,17 +15,17 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, describe, expect, it } from '@jest/globals';
-import { SqliteStore } from '../../../lib/backends/sqlite/sqlite.store.js';
-import { loadSqlite, type SqliteDatabase } from '../../../lib/backends/sqlite/sqlite.driver.js';
 import { isOnNetworkFileSystem, SqliteFile } from '../../../lib/backends/sqlite/sqlite-file.js';
+import { loadSqlite, type SqliteDatabase } from '../../../lib/backends/sqlite/sqlite.driver.js';
+import { SqliteStore } from '../../../lib/backends/sqlite/sqlite.store.js';
 import { describeStoreConformance } from '../../../lib/testing/conformance/index.js';
 import { createWrite } from '../../../lib/testing/conformance/store/store-calls.js';
-import { describeWithSqlite } from '../../support/sqlite-node.js';
-import { until } from '../../support/until.js';
-import type { CounterOptions } from './sqlite-counter.process.js';
+import { describeWithSqlite } from '../../support/backends/sqlite-node.js';
+import { A, ageMs, B, closeAfterTest, captureError, getWrittenVersion } from '../../support/backends/store-setup.js';
 import { testReservationSweep } from '../../support/suites/reservation-sweep.js';
 import { testOptionalFeatures } from '../../support/suites/store-extras.js';
-import { A, ageMs, B, closeAfterTest, captureError, getWrittenVersion } from '../../support/store-setup.js';
+import { until } from '../../support/time/until.js';
+import type { CounterOptions } from './sqlite-counter.process.js';
 
 describeWithSqlite(import.meta.filename, 'SqliteBackend', () => {
   const folder = mkdtempSync(join(tmpdir(), 'nestjs-locked-sqlite-'));
@@ -111,7 +111,7 @@ describeWithSqlite(import.meta.filename, 'SqliteBackend', () => {
       writeFileSync(counter, '0');
       const start = (times: number, leaseMs = 30_000): ChildProcess => {
         const counting: CounterOptions = { file, counter, times, leaseMs };
-        const execArgv = ['--import', join(import.meta.dirname, '../../support/typescript.mjs')];
+        const execArgv = ['--import', join(import.meta.dirname, '../../support/processes/typescript.mjs')];
         return fork(join(import.meta.dirname, 'sqlite-counter.process.ts'), [JSON.stringify(counting)], { execArgv });
       };
       const seen: number[] = [];

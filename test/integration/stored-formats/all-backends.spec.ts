@@ -8,9 +8,9 @@ import { currentTick, LockModule, LockService, OnOneInstance, WithoutOverlapping
 import { MemoryBackend } from 'nestjs-locked/memory';
 import { NestLocksStore } from 'nestjs-locked/nestjs-locks';
 import { readReports } from '../../../lib/features/diagnostics/reports/process-report.js';
-import { advanceSeconds, freezeTime, startApp } from '../../support/apps.js';
-import { FaultyNetwork, trackPromise } from '../../support/test-cluster.js';
-import { until } from '../../support/until.js';
+import { advanceSeconds, freezeTime, startApp } from '../../support/applications/apps.js';
+import { FaultyNetwork, trackPromise } from '../../support/backends/test-cluster.js';
+import { until } from '../../support/time/until.js';
 import { OTHER_PROCESS, OWN_PROCESS, PARSED_OTHER_PROCESS } from './version-1.js';
 
 const NOON = Date.parse('2030-01-01T12:00:00Z');

@@ -2,7 +2,7 @@
 // different versions would misread each other in a rolling deploy. Change the code, not the expected values.
 import { expect, it } from '@jest/globals';
 import type { LockBackend } from 'nestjs-locked/backend';
-import { until } from '../../support/until.js';
+import { until } from '../../support/time/until.js';
 import {
   expectHeldByOther,
   expectReservedForAlice,

@@ -2,8 +2,8 @@
 // different versions would misread each other in a rolling deploy. Change the code, not the expected values.
 import { afterAll, beforeAll, expect, it } from '@jest/globals';
 import { EtcdBackend } from 'nestjs-locked/etcd';
-import { type EtcdServer, startEtcd } from '../../support/etcd-server.js';
-import { until } from '../../support/until.js';
+import { type EtcdServer, startEtcd } from '../../support/servers/etcd-server.js';
+import { until } from '../../support/time/until.js';
 import { testCasFormats } from './cas-formats.js';
 import { openLocks } from './version-1.js';
 

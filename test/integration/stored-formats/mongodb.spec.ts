@@ -6,8 +6,8 @@ import { Mongoose } from 'mongoose';
 import { MemoryBackend } from 'nestjs-locked/memory';
 import { MongoBackend } from 'nestjs-locked/mongodb';
 import { fromMongoose } from 'nestjs-locked/transactions';
-import { type MongoDbServer, startMongoDb } from '../../support/mongodb-server.js';
-import { closeAfterTest } from '../../support/store-setup.js';
+import { closeAfterTest } from '../../support/backends/store-setup.js';
+import { type MongoDbServer, startMongoDb } from '../../support/servers/mongodb-server.js';
 import { formatQueue, testCasFormats, THIS_TIME, ZERO_AGE } from './cas-formats.js';
 import { FUTURE_SEQUENCE, openLocks, PATIENT } from './version-1.js';
 

@@ -3,7 +3,7 @@
 import { afterAll, beforeAll, expect, it } from '@jest/globals';
 import { type Connection, createConnection, type RowDataPacket } from 'mysql2/promise';
 import { MysqlBackend } from 'nestjs-locked/mysql';
-import { type MariaDbServer, startMariaDb } from '../../support/mariadb-server.js';
+import { type MariaDbServer, startMariaDb } from '../../support/servers/mariadb-server.js';
 import { testCasFormats } from './cas-formats.js';
 import { testFenceFormats } from './fence-formats.js';
 import { FUTURE_SEQUENCE, openLocks, PATIENT } from './version-1.js';

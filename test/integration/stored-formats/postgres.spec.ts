@@ -2,9 +2,9 @@
 // different versions would misread each other in a rolling deploy. Change the code, not the expected values.
 import { afterAll, beforeAll, expect, it } from '@jest/globals';
 import { PostgresBackend } from 'nestjs-locked/postgres';
-import { type PostgresServer, startPostgres } from '../../support/postgres-server.js';
-import { afterTest } from '../../support/store-setup.js';
-import { until } from '../../support/until.js';
+import { afterTest } from '../../support/backends/store-setup.js';
+import { type PostgresServer, startPostgres } from '../../support/servers/postgres-server.js';
+import { until } from '../../support/time/until.js';
 import { testCasFormats } from './cas-formats.js';
 import { testFenceFormats } from './fence-formats.js';
 import { FUTURE_SEQUENCE, openLocks } from './version-1.js';

@@ -3,10 +3,10 @@
 import { afterAll, beforeAll, beforeEach, expect, it } from '@jest/globals';
 import { Cluster } from 'ioredis';
 import { RedisBackend } from 'nestjs-locked/redis';
-import { type RedisServer, startRedisServer } from '../../support/redis-server.js';
-import { afterTest } from '../../support/store-setup.js';
-import { startSingleNodeCluster, TestRedis, untilWaiting } from '../../support/test-redis.js';
-import { until } from '../../support/until.js';
+import { afterTest } from '../../support/backends/store-setup.js';
+import { startSingleNodeCluster, TestRedis, untilWaiting } from '../../support/backends/test-redis.js';
+import { type RedisServer, startRedisServer } from '../../support/servers/redis-server.js';
+import { until } from '../../support/time/until.js';
 import {
   expectHeldByOther,
   expectReservedForAlice,

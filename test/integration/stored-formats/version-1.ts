@@ -4,7 +4,7 @@ import { hostname } from 'node:os';
 import { expect } from '@jest/globals';
 import { LockManager, type LockManagerOptions } from 'nestjs-locked';
 import type { LockBackend } from 'nestjs-locked/backend';
-import { afterTest } from '../../support/store-setup.js';
+import { afterTest } from '../../support/backends/store-setup.js';
 
 /** The description of another process, and its meaning. */
 export const OTHER_PROCESS = '["shop","web-1",42,"OrdersService.pay"]';

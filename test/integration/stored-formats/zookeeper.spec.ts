@@ -2,8 +2,8 @@
 // different versions would misread each other in a rolling deploy. Change the code, not the expected values.
 import { afterAll, beforeAll, expect, it } from '@jest/globals';
 import { ZooKeeperBackend } from 'nestjs-locked/zookeeper';
-import { RawZooKeeperClient } from '../../support/raw-zookeeper-client.js';
-import { startZooKeeperServer, type ZooKeeperServer } from '../../support/zookeeper-server.js';
+import { RawZooKeeperClient } from '../../support/backends/raw-zookeeper-client.js';
+import { startZooKeeperServer, type ZooKeeperServer } from '../../support/servers/zookeeper-server.js';
 import { openLocks, OTHER_PROCESS, OWN_PROCESS, PARSED_OTHER_PROCESS, PATIENT } from './version-1.js';
 
 let server: ZooKeeperServer;

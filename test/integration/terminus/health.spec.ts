@@ -6,11 +6,11 @@ import { LockConfigError, LockModule, LockService } from 'nestjs-locked';
 import { MemoryBackend } from 'nestjs-locked/memory';
 import { RedisBackend } from 'nestjs-locked/redis';
 import { LockHealthIndicator } from 'nestjs-locked/terminus';
+import { LogCollector, startHttpApp, startApp } from '../../support/applications/apps.js';
 import { injectAlways } from '../../support/conformance/fault-plan.js';
 import { FaultyBackend } from '../../support/conformance/faulty.backend.js';
-import { LogCollector, startHttpApp, startApp } from '../../support/apps.js';
-import { type RedisServer, startRedisServer } from '../../support/redis-server.js';
-import { until } from '../../support/until.js';
+import { type RedisServer, startRedisServer } from '../../support/servers/redis-server.js';
+import { until } from '../../support/time/until.js';
 
 const TIMEOUT_MS = 500;
 const KEY = 'nestjs-locked.health';

@@ -1,8 +1,8 @@
 import { describe } from '@jest/globals';
 import { type Database } from '../../../sample/07-transactions/database.js';
-import { startMariaDb } from '../../support/mariadb-server.js';
-import { startPostgres } from '../../support/postgres-server.js';
-import { useDatabase } from '../../support/use-database.js';
+import { startMariaDb } from '../../support/servers/mariadb-server.js';
+import { startPostgres } from '../../support/servers/postgres-server.js';
+import { useDatabase } from '../../support/servers/use-database.js';
 
 const DATABASES = [
   { name: 'PostgreSQL', start: startPostgres },

@@ -5,10 +5,10 @@ import { PostgresBackend } from 'nestjs-locked/postgres';
 import { fenceTableSql, fromTypeOrm } from 'nestjs-locked/transactions';
 import { DataSource } from 'typeorm';
 import { Deferred } from '../../../lib/features/transactions/deferred.js';
-import { readDocumentedSql } from '../../support/documented-sql.js';
-import { startMariaDb } from '../../support/mariadb-server.js';
-import { startMySql } from '../../support/mysql-server.js';
-import { startPostgres } from '../../support/postgres-server.js';
+import { readDocumentedSql } from '../../support/repository/documented-sql.js';
+import { startMariaDb } from '../../support/servers/mariadb-server.js';
+import { startMySql } from '../../support/servers/mysql-server.js';
+import { startPostgres } from '../../support/servers/postgres-server.js';
 
 /** It removes the tokens of running calls, so its page says to stop the application first. */
 const EMPTY_TABLE = 'DELETE FROM nestjs_locked_fences';

@@ -1,18 +1,18 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from '@jest/globals';
-import { type MariaDbServer, startMariaDb } from '../../support/mariadb-server.js';
-import { type MongoDbServer, startMongoDb } from '../../support/mongodb-server.js';
+import { ROOT } from '../../support/repository/source.js';
+import { type MariaDbServer, startMariaDb } from '../../support/servers/mariadb-server.js';
+import { type MongoDbServer, startMongoDb } from '../../support/servers/mongodb-server.js';
+import { type PostgresServer, startPostgres } from '../../support/servers/postgres-server.js';
+import { type RedisServer, startRedisServer } from '../../support/servers/redis-server.js';
 import {
   createMongoDbWallets,
   createMySqlWallets,
   createPostgresWallets,
   expectOrmSuitePasses,
   ORM_SUITES_FOLDER,
-} from '../../support/orm-suites.js';
-import { type PostgresServer, startPostgres } from '../../support/postgres-server.js';
-import { type RedisServer, startRedisServer } from '../../support/redis-server.js';
-import { ROOT } from '../../support/source.js';
+} from '../../support/suites/orm-suites.js';
 
 // These ORMs are development dependencies. test/compat/packages/orms runs the same suite with all ORMs and versions.
 

@@ -1,10 +1,10 @@
 import { expect, it } from '@jest/globals';
 import { LockManager } from 'nestjs-locked';
-import { BrokenBackend } from '../../../sample/07-transactions/broken.backend.js';
 import { createTransactions } from '../../../sample/07-transactions/break-the-lock.js';
+import { BrokenBackend } from '../../../sample/07-transactions/broken.backend.js';
 import { openDatabase } from '../../../sample/07-transactions/open-database.js';
-import { startMariaDb } from '../../support/mariadb-server.js';
-import { startPostgres } from '../../support/postgres-server.js';
+import { startMariaDb } from '../../support/servers/mariadb-server.js';
+import { startPostgres } from '../../support/servers/postgres-server.js';
 
 it.concurrent.each([
   { start: startPostgres, limit: "ALTER ROLE postgres SET idle_in_transaction_session_timeout = '2s'" },

@@ -3,12 +3,12 @@ import { Controller, Sse } from '@nestjs/common';
 import { Observable, of } from 'rxjs';
 import { type LockErrorResponse, type LockModuleOptions, LockService } from 'nestjs-locked';
 import { Locked, LockModule, LockNotAcquiredError } from 'nestjs-locked';
-import { type HttpClient, LogCollector, startHttpApp, until } from '../../support/apps.js';
-import { type RedisServer, startRedisServer } from '../../support/redis-server.js';
-import { Variant } from '../../e2e/entry-points/variant.js';
 import { entriesWithRedis } from '../../e2e/entry-points/entries/with-redis.js';
 import { entriesWithoutServer } from '../../e2e/entry-points/entries/without-server.js';
+import { Variant } from '../../e2e/entry-points/variant.js';
 import { KEY, Workload } from '../../e2e/entry-points/workload.js';
+import { type HttpClient, LogCollector, startHttpApp, until } from '../../support/applications/apps.js';
+import { type RedisServer, startRedisServer } from '../../support/servers/redis-server.js';
 
 const entries = { ...entriesWithoutServer, ...entriesWithRedis };
 type EntryPointName = keyof typeof entries;

@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
-import { RawZooKeeperClient } from '../../support/raw-zookeeper-client.js';
-import { TestZooKeeper } from '../../support/test-zookeeper.js';
+import { RawZooKeeperClient } from '../../support/backends/raw-zookeeper-client.js';
+import { TestZooKeeper } from '../../support/backends/test-zookeeper.js';
 
 const auth = { user: 'locks', password: 'secret' };
 const record = { value: 'x', ttlMs: 600_000 };

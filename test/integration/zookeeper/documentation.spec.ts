@@ -1,7 +1,7 @@
 import { describe, it } from '@jest/globals';
 import { AppModule } from '../../../docs/snippets/zookeeper/app.module.js';
-import { expectExclusion } from '../../support/documentation.js';
-import { startZooKeeperServer } from '../../support/zookeeper-server.js';
+import { expectExclusion } from '../../support/repository/documentation.js';
+import { startZooKeeperServer } from '../../support/servers/zookeeper-server.js';
 
 describe('the code of the documentation', () => {
   it('ZooKeeper: two applications exclude each other', async () => {

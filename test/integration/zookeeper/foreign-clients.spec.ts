@@ -1,12 +1,12 @@
 import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { ZooKeeperBackend } from '../../../lib/backends/zookeeper/index.js';
-import { LockConfigError } from '../../../lib/core/index.js';
 import type { LockHandle } from '../../../lib/core/handles/lock-handle.js';
-import { TcpProxy } from '../../support/tcp-proxy.js';
-import { until } from '../../support/until.js';
-import { RawZooKeeperClient } from '../../support/raw-zookeeper-client.js';
-import { TestZooKeeper } from '../../support/test-zookeeper.js';
+import { LockConfigError } from '../../../lib/core/index.js';
+import { RawZooKeeperClient } from '../../support/backends/raw-zookeeper-client.js';
+import { TestZooKeeper } from '../../support/backends/test-zookeeper.js';
+import { TcpProxy } from '../../support/proxies/tcp-proxy.js';
+import { until } from '../../support/time/until.js';
 
 /** Gives a call that does not wait for a lock enough time for the answer of a slow server. */
 const PATIENT = { backendTimeoutMs: 60_000 };

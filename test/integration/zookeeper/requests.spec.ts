@@ -1,11 +1,11 @@
 import { afterEach, describe, expect, it } from '@jest/globals';
-import { type LockBackend } from '../../../lib/core/contract/lock-backend.interface.js';
 import { ZooKeeperBackend } from '../../../lib/backends/zookeeper/index.js';
 import { type SessionClock, systemDependencies } from '../../../lib/backends/zookeeper/session-dependencies.js';
-import { until } from '../../support/until.js';
-import { type TcpProxy } from '../../support/tcp-proxy.js';
-import { OPERATION, readOperation, startZooKeeperProxy } from '../../support/zookeeper-proxy.js';
-import { TestZooKeeper } from '../../support/test-zookeeper.js';
+import { type LockBackend } from '../../../lib/core/contract/lock-backend.interface.js';
+import { TestZooKeeper } from '../../support/backends/test-zookeeper.js';
+import { type TcpProxy } from '../../support/proxies/tcp-proxy.js';
+import { OPERATION, readOperation, startZooKeeperProxy } from '../../support/proxies/zookeeper-proxy.js';
+import { until } from '../../support/time/until.js';
 
 /** Long, so that there are few heartbeats. */
 const SESSION_MS = 600_000;

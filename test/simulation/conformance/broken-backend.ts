@@ -7,8 +7,8 @@ import {
   type QueueEntry,
 } from '../../../lib/core/contract/lock-backend.interface.js';
 import type { FullFixture } from '../../support/conformance/full-fixture.interface.js';
-import { IdleClock } from '../../support/idle-clock.js';
-import { countKeys } from '../../support/memory.fixture.js';
+import { countKeys } from '../../support/conformance/memory.fixture.js';
+import { IdleClock } from '../../support/time/idle-clock.js';
 
 /** The parts of a correct backend that a mistake replaces. The other parts stay as they are. */
 export interface BackendOverrides extends Partial<

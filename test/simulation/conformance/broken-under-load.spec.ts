@@ -4,11 +4,11 @@ import { describe, expect, it } from '@jest/globals';
 import { NotSentError } from '../../../lib/backends/index.js';
 import { MemoryBackend } from '../../../lib/backends/memory/index.js';
 import type { LockBackend } from '../../../lib/core/contract/lock-backend.interface.js';
+import { TYPESCRIPT_OPTIONS } from '../../support/conformance/conformance-process-args.js';
 import type { FullFixture } from '../../support/conformance/full-fixture.interface.js';
-import { TYPESCRIPT_OPTIONS } from '../../support/conformance-process-args.js';
-import type { IdleClock } from '../../support/idle-clock.js';
-import { createMemoryFixture } from '../../support/memory.fixture.js';
+import { createMemoryFixture } from '../../support/conformance/memory.fixture.js';
 import { collectCases } from '../../support/suites/collect-cases.js';
+import type { IdleClock } from '../../support/time/idle-clock.js';
 import { type BackendBug, createBrokenFixture } from './broken-backend.js';
 
 const OVERLOAD = 'overload refuses new callers with LockBackendError, and costs no held lock';

@@ -1,13 +1,13 @@
 import { describe, expect, it } from '@jest/globals';
 import { CasBackend, MemoryStore } from '../../../lib/backends/index.js';
+import { MemoryBackend } from '../../../lib/backends/memory/index.js';
+import { type LockBackend } from '../../../lib/core/contract/lock-backend.interface.js';
 import { createRandomGenerator } from '../../../lib/testing/conformance/create-random-generator.js';
 import { FaultyBackend } from '../../support/conformance/faulty.backend.js';
 import type { FullFixture } from '../../support/conformance/full-fixture.interface.js';
-import { type LockBackend } from '../../../lib/core/contract/lock-backend.interface.js';
-import { MemoryBackend } from '../../../lib/backends/memory/index.js';
-import { IdleClock } from '../../support/idle-clock.js';
 import { collectCases } from '../../support/suites/collect-cases.js';
 import { CLAIMS_AND_LOCKS } from '../../support/suites/selections.js';
+import { IdleClock } from '../../support/time/idle-clock.js';
 import { createBrokenFixture } from './broken-backend.js';
 
 /** The duration of each pause, which is three times the lease of the fixtures. */

@@ -1,10 +1,10 @@
 import { RedisBackend } from '../../../lib/backends/redis/index.js';
 import { loadScript } from '../../../lib/backends/redis/scripts/calls.lua.js';
 import { describeFullConformance } from '../../support/conformance/describe-full-conformance.js';
+import { WITHOUT_LOAD } from '../../support/suites/selections.js';
+import { IdleClock } from '../../support/time/idle-clock.js';
 import { RedisConnections } from '../redis/redis-connections.js';
 import { RedisServer } from '../redis/redis-server.js';
-import { IdleClock } from '../../support/idle-clock.js';
-import { WITHOUT_LOAD } from '../../support/suites/selections.js';
 
 // Runs the suite that real Redis passes, so that the simulated server is known to behave like it.
 const clock = new IdleClock();

@@ -1,10 +1,10 @@
 import { CasBackend, type CasEdit, type CasStore, MemoryStore } from '../../../lib/backends/index.js';
-import { withEdits } from '../../support/with-edits.js';
-import { withTimers } from '../../support/with-timers.js';
-import { type SimulationContext } from '../world/simulation-context.js';
-import { type Network } from '../world/network.js';
-import { type Family, type Store } from './family.js';
+import { withEdits } from '../../support/backends/with-edits.js';
+import { withTimers } from '../../support/backends/with-timers.js';
 import { COMMON_FAULTS } from '../history.js';
+import { type Network } from '../world/network.js';
+import { type SimulationContext } from '../world/simulation-context.js';
+import { type Family, type Store } from './family.js';
 
 /**
  * - `plain`: only compare-and-swap, with notifications, as on etcd.

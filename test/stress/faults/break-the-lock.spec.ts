@@ -2,10 +2,10 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { text } from 'node:stream/consumers';
 import { expect, it } from '@jest/globals';
-import { startMariaDb } from '../../support/mariadb-server.js';
-import { startPostgres } from '../../support/postgres-server.js';
+import { startMariaDb } from '../../support/servers/mariadb-server.js';
+import { startPostgres } from '../../support/servers/postgres-server.js';
 
-const LOADER = ['--disable-warning=ExperimentalWarning', '--import', './test/support/typescript.mjs'];
+const LOADER = ['--disable-warning=ExperimentalWarning', '--import', './test/support/processes/typescript.mjs'];
 
 it('npm run break-the-lock loses additions on both databases, and none with a fence', async () => {
   const [postgres, mariaDb] = await Promise.all([startPostgres(), startMariaDb()]);

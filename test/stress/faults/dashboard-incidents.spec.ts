@@ -1,13 +1,13 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import type { Locator, Page } from 'playwright-core';
-import type { CompiledSources } from '../../support/compiled-sources.js';
-import { limitConcurrency } from '../../support/limit-concurrency.js';
-import { startRedisProxy } from '../../support/redis-proxy.js';
-import { type RedisServer, startRedisServer } from '../../support/redis-server.js';
 import { type OpenPage, useBrowser } from '../../integration/dashboard/browser.js';
 import { compileReplica, Replica, runStatus, type Status } from '../../integration/dashboard/replica.js';
-import { until } from '../../support/until.js';
+import type { CompiledSources } from '../../support/processes/compiled-sources.js';
+import { limitConcurrency } from '../../support/processes/limit-concurrency.js';
+import { startRedisProxy } from '../../support/proxies/redis-proxy.js';
+import { type RedisServer, startRedisServer } from '../../support/servers/redis-server.js';
+import { until } from '../../support/time/until.js';
 
 /** 10 seconds are wanted. On a quiet machine, the page needs 3 to 9. */
 const WITHIN_MS = 1_000 * Number(process.env['WITHIN_SECONDS'] ?? 60);

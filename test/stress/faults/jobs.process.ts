@@ -7,7 +7,7 @@ import { Cron, ScheduleModule, Timeout } from '@nestjs/schedule';
 import { JobScheduler, LockModule, LockService, OnOneInstance } from 'nestjs-locked';
 import type { RecordStore, StoredRecord } from '../../../lib/backends/index.js';
 import { JOB_PREFIX, type OutcomeEntry, parseJobRecord } from '../../../lib/features/jobs/records/job-record.js';
-import { type BackendAddress, openBackend } from '../../support/backend-address.js';
+import { type BackendAddress, openBackend } from '../../support/backends/backend-address.js';
 
 export interface Settings {
   readonly address: BackendAddress;

@@ -2,12 +2,12 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, it } from '@jest/globals';
 import { SeededRandom } from '../../simulation/kernel/seeded-random.js';
-import { MovableClock } from '../../support/movable-clock.js';
-import { TestProcess } from '../../support/test-process.js';
-import { startPostgres } from '../../support/postgres-server.js';
-import { startRedisServer } from '../../support/redis-server.js';
-import { until } from '../../support/until.js';
-import { startZooKeeperServer } from '../../support/zookeeper-server.js';
+import { TestProcess } from '../../support/processes/test-process.js';
+import { startPostgres } from '../../support/servers/postgres-server.js';
+import { startRedisServer } from '../../support/servers/redis-server.js';
+import { startZooKeeperServer } from '../../support/servers/zookeeper-server.js';
+import { MovableClock } from '../../support/time/movable-clock.js';
+import { until } from '../../support/time/until.js';
 import { SEED } from '../seed.js';
 import type { Message, Settings } from './jobs.process.js';
 

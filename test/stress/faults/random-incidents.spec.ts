@@ -5,13 +5,13 @@ import type { Finding, Verdict } from '../../../lib/features/diagnostics/survey/
 import { compileReplica, Replica, runStatus } from '../../integration/dashboard/replica.js';
 import type { Workload } from '../../integration/dashboard/replica.process.js';
 import { SeededRandom } from '../../simulation/kernel/seeded-random.js';
-import type { CompiledSources } from '../../support/compiled-sources.js';
-import { findFreePort } from '../../support/free-port.js';
-import { startPostgres } from '../../support/postgres-server.js';
-import { startRedisServer } from '../../support/redis-server.js';
-import { TcpProxy } from '../../support/tcp-proxy.js';
-import type { TestServer } from '../../support/test-server.js';
-import { until } from '../../support/until.js';
+import type { CompiledSources } from '../../support/processes/compiled-sources.js';
+import { TcpProxy } from '../../support/proxies/tcp-proxy.js';
+import { findFreePort } from '../../support/servers/free-port.js';
+import { startPostgres } from '../../support/servers/postgres-server.js';
+import { startRedisServer } from '../../support/servers/redis-server.js';
+import type { TestServer } from '../../support/servers/test-server.js';
+import { until } from '../../support/time/until.js';
 import { SEED } from '../seed.js';
 
 /** No page may be calm if most calls of a replica have failed for this long. */

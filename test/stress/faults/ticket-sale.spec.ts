@@ -3,7 +3,7 @@ import { delimiter, dirname } from 'node:path';
 import { promisify } from 'node:util';
 import { it } from '@jest/globals';
 import { requireProgram } from '../../../tools/requirements.mjs';
-import { ROOT } from '../../support/source.js';
+import { ROOT } from '../../support/repository/source.js';
 
 // The sample exits with an error if it oversells under a lock. .ci/run starts it with its default backend.
 it.each(['redis', 'zookeeper', 'postgres', 'etcd', 'shared-memory'])('npm start passes on %s', async (backend) => {

@@ -5,7 +5,7 @@ import { type DynamicModule, Injectable, Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { EventEmitterModule } from '@nestjs/event-emitter';
 import { isLockError } from 'nestjs-locked';
-import { openBackend } from '../../support/backend-address.js';
+import { openBackend } from '../../support/backends/backend-address.js';
 import type { DatabaseKind } from './transfers/databases.js';
 import {
   FraudService,

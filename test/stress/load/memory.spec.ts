@@ -1,6 +1,6 @@
+import { getConformanceProcessArgs } from '../../support/conformance/conformance-process-args.js';
 import { describeFullConformance } from '../../support/conformance/describe-full-conformance.js';
-import { getConformanceProcessArgs } from '../../support/conformance-process-args.js';
-import { createMemoryFixture } from '../../support/memory.fixture.js';
+import { createMemoryFixture } from '../../support/conformance/memory.fixture.js';
 import { LOAD } from '../../support/suites/selections.js';
 
 describeFullConformance(

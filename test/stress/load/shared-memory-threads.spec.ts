@@ -2,7 +2,7 @@ import { once } from 'node:events';
 import { Worker } from 'node:worker_threads';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { SharedMemoryBackend } from '../../../lib/backends/shared-memory/index.js';
-import { CompiledSources } from '../../support/compiled-sources.js';
+import { CompiledSources } from '../../support/processes/compiled-sources.js';
 import { type ContentionPlan, runContention, type ContentionResult } from './threads/run-contention.js';
 
 const THREADS = 8;

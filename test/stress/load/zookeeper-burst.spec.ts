@@ -1,7 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
 import { splitIntoBatches } from '../../../lib/backends/zookeeper/zookeeper-client.js';
 import { LockNotAcquiredError } from '../../../lib/core/index.js';
-import { TestZooKeeper } from '../../support/test-zookeeper.js';
+import { TestZooKeeper } from '../../support/backends/test-zookeeper.js';
 
 const CALLS = 5_000;
 const WAITING = 2_000;

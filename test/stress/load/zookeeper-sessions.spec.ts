@@ -1,7 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
-import { TestZooKeeper, untilRenewedOrLost } from '../../support/test-zookeeper.js';
-import { until } from '../../support/until.js';
-import { ZooKeeperProxies } from '../../support/zookeeper-proxies.js';
+import { TestZooKeeper, untilRenewedOrLost } from '../../support/backends/test-zookeeper.js';
+import { ZooKeeperProxies } from '../../support/proxies/zookeeper-proxies.js';
+import { until } from '../../support/time/until.js';
 
 describe('sessions on ZooKeeper with many paths', () => {
   const zooKeeper = new TestZooKeeper();

@@ -11,7 +11,7 @@ import { Cron, Interval, ScheduleModule } from '@nestjs/schedule';
 import { JobScheduler, LockModule, LockNotAcquiredError, LockService, OnOneInstance } from 'nestjs-locked';
 import { afterCommit, fromTypeOrm } from 'nestjs-locked/transactions';
 import { DataSource } from 'typeorm';
-import { type BackendAddress, openBackend } from '../../support/backend-address.js';
+import { type BackendAddress, openBackend } from '../../support/backends/backend-address.js';
 
 export interface Settings {
   readonly address: BackendAddress;

@@ -3,10 +3,10 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, it } from '@jest/globals';
 import { Redis } from 'ioredis';
 import pg from 'pg';
-import { startPostgres } from '../../support/postgres-server.js';
-import { startRedisServer } from '../../support/redis-server.js';
-import { TestProcess } from '../../support/test-process.js';
-import { until } from '../../support/until.js';
+import { TestProcess } from '../../support/processes/test-process.js';
+import { startPostgres } from '../../support/servers/postgres-server.js';
+import { startRedisServer } from '../../support/servers/redis-server.js';
+import { until } from '../../support/time/until.js';
 import type { Sample, Settings } from './soak.process.js';
 
 const SAMPLES = 20;

@@ -1,17 +1,17 @@
 import assert from 'node:assert/strict';
-import { systemClock } from '../../../lib/utils/clock.js';
+import type { AcquireOptions, LockKeys, LockManagerOptions } from '../../../lib/core/api/lock-options.interface.js';
+import type { Lock } from '../../../lib/core/api/lock.interface.js';
 import type { LockBackend } from '../../../lib/core/contract/lock-backend.interface.js';
+import { LockManager } from '../../../lib/core/lock-manager.js';
 import { LockBackendError } from '../../../lib/errors/lock-backend.error.js';
 import { LockNotAcquiredError } from '../../../lib/errors/lock-not-acquired.error.js';
-import type { Lock } from '../../../lib/core/api/lock.interface.js';
-import type { AcquireOptions, LockKeys, LockManagerOptions } from '../../../lib/core/api/lock-options.interface.js';
-import { LockManager } from '../../../lib/core/lock-manager.js';
+import type { ConformanceCase } from '../../../lib/testing/conformance/conformance-case.js';
 import { createRandomGenerator } from '../../../lib/testing/conformance/create-random-generator.js';
-import { releaseAndClose } from '../release-and-close.js';
+import { TestContext } from '../../../lib/testing/conformance/test-context.js';
+import { systemClock } from '../../../lib/utils/clock.js';
+import { releaseAndClose } from '../backends/release-and-close.js';
 import { type FaultPlan, noFaults } from './fault-plan.js';
 import { FaultyBackend } from './faulty.backend.js';
-import { TestContext } from '../../../lib/testing/conformance/test-context.js';
-import type { ConformanceCase } from '../../../lib/testing/conformance/conformance-case.js';
 import type { FullFixture } from './full-fixture.interface.js';
 
 /** A case that uses the backend through lock managers. */

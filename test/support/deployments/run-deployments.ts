@@ -5,11 +5,11 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { Queue, QueueEvents } from 'bullmq';
-import { startPostgres } from '../postgres-server.js';
-import { startRedisServer } from '../redis-server.js';
-import { TestProcess } from '../test-process.js';
-import { until } from '../until.js';
-import { startZooKeeperServer } from '../zookeeper-server.js';
+import { TestProcess } from '../processes/test-process.js';
+import { startPostgres } from '../servers/postgres-server.js';
+import { startRedisServer } from '../servers/redis-server.js';
+import { startZooKeeperServer } from '../servers/zookeeper-server.js';
+import { until } from '../time/until.js';
 import { Journal } from './journal.js';
 import type { Settings, Task } from './settings.interface.js';
 

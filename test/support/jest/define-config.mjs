@@ -1,29 +1,26 @@
 import { availableParallelism } from 'node:os';
 import { ROOT } from '../../../tools/requirements.mjs';
-import { swcOptions } from '../swc-options.mjs';
+import { swcOptions } from '../processes/swc-options.mjs';
 
 // Jest keeps the value of the shell, and with 'production' LockModule would refuse its default backend.
 process.env.NODE_ENV = 'test';
 
 /**
- * The phases of a test run. Jest starts one runner after the other, so specs of different phases never run at the same
- * time.
+ * The phases of a test run. Jest runs the projects of one runner after those of another, and a runner with other
+ * options counts as another. So specs of different phases never run at the same time.
  */
 const RUNNERS = {
   /** Specs that keep a core busy, and have no short lease in real time. */
-  cpu: '<rootDir>/test/support/jest/cpu-runner.mjs',
+  cpu: ['jest-runner', { phase: 'cpu' }],
   /** Specs that mostly wait for a server or for a lease to expire. */
-  'real-time': 'jest-runner',
+  'real-time': ['jest-runner', { phase: 'real-time' }],
   /** Specs that keep the machine busy and also have leases in real time. */
   serial: '<rootDir>/test/support/jest/serial-runner.mjs',
 };
 
-/**
- * The limits in the gate, which runs for each change. A test that fails after `hangMs` has hung, and ends its file.
- * After `watchdogMs` without progress, the process is killed.
- */
-export const GATE_LIMITS = { testTimeout: 120_000, hangMs: 100_000, watchdogMs: 130_000 };
-/** The limits in the commands that run each night. They have no watchdog, because some tests set a longer timeout. */
+/** The limits in the gate, which runs for each change. A test that fails after `hangMs` has hung, and ends its file. */
+export const GATE_LIMITS = { testTimeout: 120_000, hangMs: 100_000 };
+/** The limits in the commands that run each night. */
 export const NIGHTLY_LIMITS = { testTimeout: 600_000 };
 
 /**
@@ -34,7 +31,7 @@ export const NIGHTLY_LIMITS = { testTimeout: 600_000 };
  */
 export function defineConfig({ projects, limits, forbidsWarnings = false }) {
   const { testTimeout, ...testEnvironmentOptions } = limits;
-  // test/support/command-timeout.ts reads this variable, because jest does not tell a test its timeout.
+  // test/support/processes/command-timeout.ts reads this variable, because jest does not tell a test its timeout.
   process.env.TEST_TIMEOUT_MS = String(testTimeout);
   return {
     rootDir: ROOT,
@@ -51,11 +48,7 @@ export function defineConfig({ projects, limits, forbidsWarnings = false }) {
       transform: { '\\.ts$': ['@swc/jest', swcOptions] },
       resolver: '<rootDir>/test/support/jest/resolver.cjs',
     })),
-    reporters: [
-      'default',
-      ['<rootDir>/test/support/jest/strict-reporter.mjs', { forbidsWarnings }],
-      '<rootDir>/test/support/jest/slowest-files-reporter.mjs',
-    ],
+    reporters: ['default', ['<rootDir>/test/support/jest/strict-reporter.mjs', { forbidsWarnings }]],
     testSequencer: '<rootDir>/test/support/jest/sequencer.mjs',
     testTimeout,
     workerGracefulExitTimeout: 10_000,

@@ -1,9 +1,7 @@
 import asyncHooks from 'node:async_hooks';
 import { writeSync } from 'node:fs';
-import inspector from 'node:inspector';
 import vm from 'node:vm';
 import { TestEnvironment } from 'jest-environment-node';
-import { Watchdog } from './watchdog.mjs';
 
 /** The storages that the current test file has made. */
 const storages = [];
@@ -17,13 +15,12 @@ class AsyncLocalStorage extends asyncHooks.AsyncLocalStorage {
 Object.defineProperty(asyncHooks, 'AsyncLocalStorage', { value: AsyncLocalStorage });
 
 /**
- * The environment of jest for Node, without two things that make tests several times slower. It also fails a test file
- * whose process hangs or exits.
+ * The environment of jest for Node, without two things that make tests several times slower. It also ends a test file
+ * that hangs, and fails one whose process exits.
  */
 export default class Environment extends TestEnvironment {
   #testPath;
   #limits;
-  #watchdog;
   #startTimes = new WeakMap();
   #hasHung = false;
 
@@ -46,15 +43,10 @@ export default class Environment extends TestEnvironment {
   async setup() {
     await super.setup();
     process.on('exit', this.#preventRetry);
-    // A debugger may stop the process for any length of time.
-    if (this.#limits.watchdogMs !== undefined && inspector.url() === undefined) {
-      this.#watchdog = new Watchdog(this.#testPath, this.#limits.watchdogMs);
-    }
   }
 
   /** Skips the rest of a file after a test has hung, because one bug could make each of its tests wait for its timeout. */
-  handleTestEvent({ name, test, hook }) {
-    if (['test_fn_start', 'hook_start'].includes(name)) this.#watchdog?.reportProgress(hook?.type ?? test.name);
+  handleTestEvent({ name, test }) {
     if (name === 'test_start') {
       this.#startTimes.set(test, performance.now());
       if (this.#hasHung) test.mode = 'skip';
@@ -72,7 +64,6 @@ export default class Environment extends TestEnvironment {
     for (const storage of storages.splice(0)) storage.disable();
     await super.teardown();
     process.off('exit', this.#preventRetry);
-    await this.#watchdog?.stop();
   }
 
   /** Jest silently runs a file again if its worker exits with an error code, but not if the worker is killed. */

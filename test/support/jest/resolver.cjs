@@ -1,6 +1,6 @@
 const { existsSync } = require('node:fs');
 const { join } = require('node:path');
-const findEntrySource = require('../find-entry-source.cjs');
+const findEntrySource = require('../processes/find-entry-source.cjs');
 
 /** The resolved imports of installed packages. Jest would resolve the imports of Nest again for each test file. */
 const packageImports = new Map();

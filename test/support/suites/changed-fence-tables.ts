@@ -5,7 +5,7 @@ import { type LockBackend } from 'nestjs-locked/backend';
 import { fence, FencedTransactions, fenceTableSql } from 'nestjs-locked/transactions';
 import { BrokenBackend } from '../../../sample/07-transactions/broken.backend.js';
 import { type Database } from '../../../sample/07-transactions/database.js';
-import { type StartServer, useDatabase } from '../use-database.js';
+import { type StartServer, useDatabase } from '../servers/use-database.js';
 
 const TABLE = 'nestjs_locked_fences';
 const MODES = ['exclusive', 'shared'] as const;

@@ -1,9 +1,9 @@
 import { afterAll, beforeAll, describe, it } from '@jest/globals';
 import { EtcdBackend } from '../../../lib/backends/etcd/index.js';
+import { getConformanceProcessArgs } from '../conformance/conformance-process-args.js';
 import { describeFullConformance } from '../conformance/describe-full-conformance.js';
 import type { FullSelection } from '../conformance/full-fixture.interface.js';
-import { getConformanceProcessArgs } from '../conformance-process-args.js';
-import { type EtcdServer, startEtcd } from '../etcd-server.js';
+import { type EtcdServer, startEtcd } from '../servers/etcd-server.js';
 
 /** A reservation that no process observes ends with its etcd lease, which lasts twice as long, or at least 3 s. */
 export const ETCD_RESERVATION_DELAY_MS = 10_000;

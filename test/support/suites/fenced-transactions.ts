@@ -11,7 +11,7 @@ import { systemClock } from '../../../lib/utils/clock.js';
 import { readBalance, createAccount, createTransactions } from '../../../sample/07-transactions/break-the-lock.js';
 import { BrokenBackend } from '../../../sample/07-transactions/broken.backend.js';
 import { type Database } from '../../../sample/07-transactions/database.js';
-import { type StartServer, useDatabase } from '../use-database.js';
+import { type StartServer, useDatabase } from '../servers/use-database.js';
 
 const inTransaction: RunOptions = { transaction: true };
 const outside = AsyncLocalStorage.snapshot();

@@ -4,10 +4,10 @@ import { join } from 'node:path';
 import { afterAll, it } from '@jest/globals';
 import { FolderStore } from '../../../docs/snippets/folder-store/folder.store.js';
 import { CasBackend } from '../../../lib/backends/index.js';
-import { TYPESCRIPT_OPTIONS } from '../conformance-process-args.js';
+import { TYPESCRIPT_OPTIONS } from '../conformance/conformance-process-args.js';
 import { describeFullConformance } from '../conformance/describe-full-conformance.js';
 import type { FullSelection } from '../conformance/full-fixture.interface.js';
-import { ROOT } from '../source.js';
+import { ROOT } from '../repository/source.js';
 
 /** Creates an empty folder, which is removed after the tests of the file. */
 export function createStoreFolder(): string {
@@ -23,7 +23,11 @@ export function describeFolderStoreConformance(selection: FullSelection): void {
     {
       name: 'folder',
       connect: () => new CasBackend({ store: new FolderStore(folder) }),
-      getChildProcessArgs: () => [...TYPESCRIPT_OPTIONS, join(ROOT, 'test/support/folder-store.process.ts'), folder],
+      getChildProcessArgs: () => [
+        ...TYPESCRIPT_OPTIONS,
+        join(ROOT, 'test/support/conformance/folder-store.process.ts'),
+        folder,
+      ],
       maxHeldLocks: 200,
       maxSliceMs: 100,
     },

@@ -1,8 +1,8 @@
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { beforeAll, describe, expect, it } from '@jest/globals';
-import type { Installation } from '../installation.js';
-import { readPackageJson, ROOT } from '../source.js';
+import type { Installation } from '../processes/installation.js';
+import { readPackageJson, ROOT } from '../repository/source.js';
 
 /** Prints the names that each entry point exports at run time. */
 const NAMES = `

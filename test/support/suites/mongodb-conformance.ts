@@ -1,9 +1,9 @@
 import { afterAll, beforeAll, describe, it } from '@jest/globals';
 import { MongoBackend } from '../../../lib/backends/mongodb/index.js';
+import { getConformanceProcessArgs } from '../conformance/conformance-process-args.js';
 import { describeFullConformance } from '../conformance/describe-full-conformance.js';
 import type { FullSelection } from '../conformance/full-fixture.interface.js';
-import { getConformanceProcessArgs } from '../conformance-process-args.js';
-import { type MongoDbServer, startMongoDb } from '../mongodb-server.js';
+import { type MongoDbServer, startMongoDb } from '../servers/mongodb-server.js';
 
 /** Runs the cases of a selection on MongoDB. */
 export function describeMongoDbConformance(selection: FullSelection, { standalone = false } = {}): void {

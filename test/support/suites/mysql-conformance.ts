@@ -1,11 +1,11 @@
 import { afterAll, beforeAll, describe, it } from '@jest/globals';
 import { type Connection, createConnection, type RowDataPacket } from 'mysql2/promise';
 import { MysqlBackend } from '../../../lib/backends/mysql/index.js';
+import { getConformanceProcessArgs } from '../conformance/conformance-process-args.js';
 import { describeFullConformance } from '../conformance/describe-full-conformance.js';
 import type { FullSelection } from '../conformance/full-fixture.interface.js';
-import { getConformanceProcessArgs } from '../conformance-process-args.js';
-import { type MariaDbServer, startMariaDb } from '../mariadb-server.js';
-import { type MySqlServer, startMySql } from '../mysql-server.js';
+import { type MariaDbServer, startMariaDb } from '../servers/mariadb-server.js';
+import { type MySqlServer, startMySql } from '../servers/mysql-server.js';
 
 /** Runs the cases of a selection on MySQL or on MariaDB. */
 export function describeMysqlConformance(name: 'MySQL' | 'MariaDB', selection: FullSelection): void {

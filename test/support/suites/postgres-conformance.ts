@@ -1,9 +1,9 @@
 import { afterAll, beforeAll, describe, it } from '@jest/globals';
 import { PostgresBackend } from '../../../lib/backends/postgres/index.js';
+import { getConformanceProcessArgs } from '../conformance/conformance-process-args.js';
 import { describeFullConformance } from '../conformance/describe-full-conformance.js';
 import type { FullSelection } from '../conformance/full-fixture.interface.js';
-import { getConformanceProcessArgs } from '../conformance-process-args.js';
-import { type PostgresServer, startPostgres } from '../postgres-server.js';
+import { type PostgresServer, startPostgres } from '../servers/postgres-server.js';
 
 /** Runs the cases of a selection on PostgreSQL. */
 export function describePostgresConformance(selection: FullSelection): void {

@@ -3,12 +3,12 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, describe, it } from '@jest/globals';
 import { Cluster, type Redis } from 'ioredis';
 import { RedisBackend, type RedisConnection } from '../../../lib/backends/redis/index.js';
+import { getConformanceProcessArgs } from '../conformance/conformance-process-args.js';
 import { describeFullConformance } from '../conformance/describe-full-conformance.js';
 import type { FullSelection } from '../conformance/full-fixture.interface.js';
-import { getConformanceProcessArgs } from '../conformance-process-args.js';
-import { limitConcurrency } from '../limit-concurrency.js';
-import { startRedisCluster } from '../redis-cluster.js';
-import { startRedisServer } from '../redis-server.js';
+import { limitConcurrency } from '../processes/limit-concurrency.js';
+import { startRedisCluster } from '../servers/redis-cluster.js';
+import { startRedisServer } from '../servers/redis-server.js';
 
 /** The servers of one topology, and how a client connects to them. */
 export interface RedisTopology {

@@ -1,7 +1,7 @@
 import { expect, it } from '@jest/globals';
 import { CasBackend, type CasStore } from '../../../lib/backends/index.js';
-import { listKeys } from '../store-setup.js';
-import { until } from '../until.js';
+import { listKeys } from '../backends/store-setup.js';
+import { until } from '../time/until.js';
 
 /** Tests that a store which reports ages gets rid of expired reservations. `open` returns an empty store. */
 export function testReservationSweep(open: () => CasStore): void {

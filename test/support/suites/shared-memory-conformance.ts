@@ -1,10 +1,10 @@
 import { it } from '@jest/globals';
 import { SharedMemoryBackend } from '../../../lib/backends/shared-memory/index.js';
 import { SharedMemoryStore } from '../../../lib/backends/shared-memory/shared-memory.store.js';
+import { getConformanceProcessArgs } from '../conformance/conformance-process-args.js';
 import { describeFullConformance } from '../conformance/describe-full-conformance.js';
 import type { FullSelection } from '../conformance/full-fixture.interface.js';
-import { getConformanceProcessArgs } from '../conformance-process-args.js';
-import { countKeys } from '../memory.fixture.js';
+import { countKeys } from '../conformance/memory.fixture.js';
 
 /** Runs the cases of a selection in shared memory. */
 export function describeSharedMemoryConformance(selection: FullSelection): void {

@@ -4,11 +4,11 @@ import { join } from 'node:path';
 import { afterAll, it } from '@jest/globals';
 import { SqliteBackend } from '../../../lib/backends/sqlite/index.js';
 import { SqliteStore } from '../../../lib/backends/sqlite/sqlite.store.js';
+import { describeWithSqlite } from '../backends/sqlite-node.js';
+import { getConformanceProcessArgs } from '../conformance/conformance-process-args.js';
 import { describeFullConformance } from '../conformance/describe-full-conformance.js';
 import type { FullSelection } from '../conformance/full-fixture.interface.js';
-import { getConformanceProcessArgs } from '../conformance-process-args.js';
-import { countKeys } from '../memory.fixture.js';
-import { describeWithSqlite } from '../sqlite-node.js';
+import { countKeys } from '../conformance/memory.fixture.js';
 
 /** Runs the cases of a selection on SQLite. `specFile` is the file that calls this function. */
 export function describeSqliteConformance(specFile: string, selection: FullSelection): void {

@@ -10,8 +10,8 @@ import {
   writeAll,
   writeValue,
 } from '../../../lib/testing/conformance/store/store-calls.js';
-import { until } from '../until.js';
-import { A, B, getWrittenVersion, watchKey } from '../store-setup.js';
+import { A, B, getWrittenVersion, watchKey } from '../backends/store-setup.js';
+import { until } from '../time/until.js';
 
 /** Tests the hint and the fields that a store may leave out. `open` returns an empty store. */
 export function testOptionalFeatures(open: () => CasStore): void {

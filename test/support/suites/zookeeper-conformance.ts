@@ -1,13 +1,17 @@
 import { afterAll, beforeAll, describe, it } from '@jest/globals';
+import { ZooKeeperBackend } from '../../../lib/backends/zookeeper/index.js';
 import { type LockBackend } from '../../../lib/core/contract/lock-backend.interface.js';
+import { RawZooKeeperClient } from '../backends/raw-zookeeper-client.js';
+import { getConformanceProcessArgs } from '../conformance/conformance-process-args.js';
 import { describeFullConformance } from '../conformance/describe-full-conformance.js';
 import type { FullSelection } from '../conformance/full-fixture.interface.js';
-import { ZooKeeperBackend } from '../../../lib/backends/zookeeper/index.js';
-import { getConformanceProcessArgs } from '../conformance-process-args.js';
-import { RawZooKeeperClient } from '../raw-zookeeper-client.js';
-import { startZooKeeperEnsemble } from '../zookeeper-ensemble.js';
-import { ZooKeeperProxies } from '../zookeeper-proxies.js';
-import { startZooKeeperServer, type ZooKeeperServer, type ZooKeeperServerOptions } from '../zookeeper-server.js';
+import { ZooKeeperProxies } from '../proxies/zookeeper-proxies.js';
+import { startZooKeeperEnsemble } from '../servers/zookeeper-ensemble.js';
+import {
+  startZooKeeperServer,
+  type ZooKeeperServer,
+  type ZooKeeperServerOptions,
+} from '../servers/zookeeper-server.js';
 
 /** The session timeout of a client is the lease that its case needs, within these limits. */
 const SESSION_MS = { shortest: 1_600, longest: 20_000 };

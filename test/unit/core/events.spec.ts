@@ -1,10 +1,10 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { channel, subscribe, tracingChannel, unsubscribe } from 'node:diagnostics_channel';
 import { describe, expect, it, jest } from '@jest/globals';
-import { LockBackendError, type LockEvent, LockManager } from '../../../lib/core/index.js';
 import { MemoryBackend } from '../../../lib/backends/memory/index.js';
-import { flushPromises } from '../../support/virtual-clock.js';
-import { NO_RETAINED_STATE, trackPromise, getRetainedState, TestCluster } from '../../support/test-cluster.js';
+import { LockBackendError, type LockEvent, LockManager } from '../../../lib/core/index.js';
+import { NO_RETAINED_STATE, trackPromise, getRetainedState, TestCluster } from '../../support/backends/test-cluster.js';
+import { flushPromises } from '../../support/time/virtual-clock.js';
 
 describe('an event', () => {
   it('names the service, the key, the claim, the operation, the duration and the fencing token', async () => {

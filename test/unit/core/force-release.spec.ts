@@ -1,9 +1,9 @@
 import { hostname } from 'node:os';
 import { describe, expect, it } from '@jest/globals';
 import { type ClaimRequest } from '../../../lib/backends/index.js';
-import { type Lock, LockConfigError } from '../../../lib/core/index.js';
 import { MemoryBackend } from '../../../lib/backends/memory/index.js';
-import { NO_RETAINED_STATE, trackPromise, getRetainedState, TestCluster } from '../../support/test-cluster.js';
+import { type Lock, LockConfigError } from '../../../lib/core/index.js';
+import { NO_RETAINED_STATE, trackPromise, getRetainedState, TestCluster } from '../../support/backends/test-cluster.js';
 
 const settled = (): Promise<void> => new Promise((resolve) => void setImmediate(resolve));
 

@@ -1,9 +1,9 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
-import { type ClaimRequest } from '../../../lib/core/contract/lock-backend.interface.js';
 import { type BackendClaim } from '../../../lib/backends/index.js';
+import { type ClaimRequest } from '../../../lib/core/contract/lock-backend.interface.js';
 import { LockBackendError, LockNotAcquiredError } from '../../../lib/core/index.js';
-import { flushPromises } from '../../support/virtual-clock.js';
-import { type FaultyNetwork, trackPromise, TestCluster } from '../../support/test-cluster.js';
+import { type FaultyNetwork, trackPromise, TestCluster } from '../../support/backends/test-cluster.js';
+import { flushPromises } from '../../support/time/virtual-clock.js';
 
 const LEASE = 1_000;
 /** How long the core waits for the answer to a call. */

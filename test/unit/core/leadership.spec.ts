@@ -1,11 +1,11 @@
 import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterEach, describe, expect, it } from '@jest/globals';
-import { type Lock, LockConfigError, LockManager, type LockManagerOptions } from '../../../lib/core/index.js';
 import { MemoryBackend } from '../../../lib/backends/memory/index.js';
-import { until } from '../../support/until.js';
-import { flushPromises } from '../../support/virtual-clock.js';
-import { trackPromise, TestCluster } from '../../support/test-cluster.js';
+import { type Lock, LockConfigError, LockManager, type LockManagerOptions } from '../../../lib/core/index.js';
+import { trackPromise, TestCluster } from '../../support/backends/test-cluster.js';
+import { until } from '../../support/time/until.js';
+import { flushPromises } from '../../support/time/virtual-clock.js';
 
 describe('lead', () => {
   const backend = new MemoryBackend();

@@ -1,7 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
 import { LockManager, LockNotAcquiredError } from '../../../lib/core/index.js';
-import { flushPromises } from '../../support/virtual-clock.js';
-import { NO_RETAINED_STATE, trackPromise, getRetainedState, TestCluster } from '../../support/test-cluster.js';
+import { NO_RETAINED_STATE, trackPromise, getRetainedState, TestCluster } from '../../support/backends/test-cluster.js';
+import { flushPromises } from '../../support/time/virtual-clock.js';
 
 const LEASE = 1_000;
 

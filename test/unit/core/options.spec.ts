@@ -1,4 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
+import { MemoryBackend } from '../../../lib/backends/memory/index.js';
 import { type BackendClaim } from '../../../lib/core/contract/lock-backend.interface.js';
 import {
   type AcquireOptions,
@@ -7,9 +8,8 @@ import {
   type LockManagerOptions,
   type RunOptions,
 } from '../../../lib/core/index.js';
-import { MemoryBackend } from '../../../lib/backends/memory/index.js';
-import { flushPromises } from '../../support/virtual-clock.js';
-import { trackPromise } from '../../support/test-cluster.js';
+import { trackPromise } from '../../support/backends/test-cluster.js';
+import { flushPromises } from '../../support/time/virtual-clock.js';
 
 /** A backend that counts the claims it creates. */
 class CountingBackend extends MemoryBackend {

@@ -11,7 +11,6 @@ import {
   type RunOptions,
 } from '../../../lib/core/index.js';
 import { SeededRandom } from '../../simulation/kernel/seeded-random.js';
-import { flushPromises } from '../../support/virtual-clock.js';
 import {
   failOnEndlessLoop,
   type Fault,
@@ -20,7 +19,8 @@ import {
   trackPromise,
   getRetainedState,
   TestCluster,
-} from '../../support/test-cluster.js';
+} from '../../support/backends/test-cluster.js';
+import { flushPromises } from '../../support/time/virtual-clock.js';
 
 /** What fails during a run. */
 const FAULTS = ['none', 'network', 'network and clocks'] as const;

@@ -1,6 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import { LockBackendError, LockLostError, LockNotAcquiredError } from '../../../lib/core/index.js';
-import { TestCluster, trackPromise } from '../../support/test-cluster.js';
+import { TestCluster, trackPromise } from '../../support/backends/test-cluster.js';
 
 describe.each([
   ['shared', 20],

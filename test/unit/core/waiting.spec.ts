@@ -1,14 +1,14 @@
 import { describe, expect, it } from '@jest/globals';
 import { type LockBackend } from '../../../lib/backends/index.js';
 import { LockBackendError, LockConfigError } from '../../../lib/core/index.js';
-import { flushPromises } from '../../support/virtual-clock.js';
 import {
   FaultyNetwork,
   NO_RETAINED_STATE,
   trackPromise,
   getRetainedState,
   TestCluster,
-} from '../../support/test-cluster.js';
+} from '../../support/backends/test-cluster.js';
+import { flushPromises } from '../../support/time/virtual-clock.js';
 
 const LEASE = 1_000;
 

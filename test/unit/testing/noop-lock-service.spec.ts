@@ -3,8 +3,8 @@ import { Injectable } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
 import { getLockServiceToken, type Lock, LockConfigError, Locked, LockModule, LockService } from 'nestjs-locked';
 import { attachLockService, TestingBackend, NoopLockService } from 'nestjs-locked/testing';
-import { readSourceFiles } from '../../support/source.js';
-import { captureError, CriticalSection, startApp } from '../../support/apps.js';
+import { captureError, CriticalSection, startApp } from '../../support/applications/apps.js';
+import { readSourceFiles } from '../../support/repository/source.js';
 
 @Injectable()
 class Visits {

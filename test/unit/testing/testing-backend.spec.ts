@@ -2,7 +2,14 @@ import { describe, expect, it } from '@jest/globals';
 import { Injectable } from '@nestjs/common';
 import { type Lock, Locked, LockLostError, LockManager, LockModule, LockService } from 'nestjs-locked';
 import { TestingBackend } from 'nestjs-locked/testing';
-import { captureError, advanceSeconds, CriticalSection, startApp, freezeTime, until } from '../../support/apps.js';
+import {
+  captureError,
+  advanceSeconds,
+  CriticalSection,
+  startApp,
+  freezeTime,
+  until,
+} from '../../support/applications/apps.js';
 
 const room = { current: new CriticalSection() };
 let locks: Lock[] = [];

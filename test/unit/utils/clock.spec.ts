@@ -1,12 +1,12 @@
 import { AsyncLocalStorage, AsyncResource } from 'node:async_hooks';
 import { afterEach, describe, expect, it, jest } from '@jest/globals';
+import { type Clock } from '../../../lib/backends/index.js';
+import { MemoryBackend } from '../../../lib/backends/memory/index.js';
+import { LockManager } from '../../../lib/core/index.js';
 import { systemClock } from '../../../lib/utils/clock.js';
 import { TimerHeap } from '../../../lib/utils/timer-heap.js';
-import { type Clock } from '../../../lib/backends/index.js';
-import { LockManager } from '../../../lib/core/index.js';
-import { MemoryBackend } from '../../../lib/backends/memory/index.js';
-import { flushPromises, type VirtualClock } from '../../support/virtual-clock.js';
-import { TestCluster } from '../../support/test-cluster.js';
+import { TestCluster } from '../../support/backends/test-cluster.js';
+import { flushPromises, type VirtualClock } from '../../support/time/virtual-clock.js';
 
 afterEach(() => {
   jest.useRealTimers();

@@ -2,8 +2,8 @@ import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import { expect, it } from '@jest/globals';
 import { ResponseTimeouts } from '../../../lib/utils/response-timeouts.js';
-import { TestCluster, trackPromise } from '../../support/test-cluster.js';
-import { flushPromises, VirtualClock } from '../../support/virtual-clock.js';
+import { TestCluster, trackPromise } from '../../support/backends/test-cluster.js';
+import { flushPromises, VirtualClock } from '../../support/time/virtual-clock.js';
 
 function setUp() {
   const clock = new VirtualClock();

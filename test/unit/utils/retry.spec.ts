@@ -1,7 +1,7 @@
 import { expect, it } from '@jest/globals';
 import { retry, type RetryOptions } from '../../../lib/utils/retry.js';
-import { trackPromise } from '../../support/test-cluster.js';
-import { flushPromises, VirtualClock } from '../../support/virtual-clock.js';
+import { trackPromise } from '../../support/backends/test-cluster.js';
+import { flushPromises, VirtualClock } from '../../support/time/virtual-clock.js';
 
 /** Retries work that succeeds at its fourth attempt, and records when each attempt starts. */
 function start(options?: RetryOptions) {

@@ -1,6 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import { TurnFlusher } from '../../../lib/utils/turn-flusher.js';
-import { flushPromises, VirtualClock } from '../../support/virtual-clock.js';
+import { flushPromises, VirtualClock } from '../../support/time/virtual-clock.js';
 
 function setUp(onFlush: () => void = () => undefined) {
   const clock = new VirtualClock();

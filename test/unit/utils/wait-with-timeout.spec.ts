@@ -2,8 +2,8 @@ import { describe, expect, it, jest } from '@jest/globals';
 import { ResponseTimeouts } from '../../../lib/utils/response-timeouts.js';
 import { TimerHeap } from '../../../lib/utils/timer-heap.js';
 import { waitWithTimeout } from '../../../lib/utils/wait-with-timeout.js';
-import { trackPromise } from '../../support/test-cluster.js';
-import { VirtualClock } from '../../support/virtual-clock.js';
+import { trackPromise } from '../../support/backends/test-cluster.js';
+import { VirtualClock } from '../../support/time/virtual-clock.js';
 
 const NEVER = new Promise<string>(() => undefined);
 

@@ -2,8 +2,8 @@ import type { ModulesContainer } from '@nestjs/core';
 import { getInstanceWrappers } from '../../../interop/providers.util.js';
 import { type Method, unwrapMethod, walkPrototypeChain } from '../../../interop/wrap-method.util.js';
 import { getLockDeclarations, type LockDeclaration } from '../../../invocation/locked-metadata.util.js';
-import { hasTransactionHost, mayBeClsTransaction } from './nestjs-cls.adapter.js';
-import { hasTransactionalDataSource, mayBeTypeOrmTransaction } from './typeorm-transactional.adapter.js';
+import { hasTransactionHost, mayBeClsTransaction } from '../interop/nestjs-cls.adapter.js';
+import { hasTransactionalDataSource, mayBeTypeOrmTransaction } from '../interop/typeorm-transactional.adapter.js';
 
 /** A lock decorator whose method another decorator has wrapped from above. */
 interface WrappedLock {

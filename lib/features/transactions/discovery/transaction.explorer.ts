@@ -4,10 +4,10 @@ import { runOutsideOfLocks } from '../../../core/handles/lock-context.js';
 import { getLockModules } from '../../../get-lock-modules.util.js';
 import { findEventBusSubjects } from '../../../interop/cqrs.adapter.js';
 import { type Method, wrapMethod } from '../../../interop/wrap-method.util.js';
+import { findEventEmitters } from '../interop/event-emitter.adapter.js';
+import { hasOnlyUnknownHosts } from '../interop/nestjs-cls.adapter.js';
 import { getTransactionContexts, runAsListener } from '../transaction-context.js';
-import { findEventEmitters } from './event-emitter.adapter.js';
 import { describeLockInTransaction, findLocksInTransactions } from './find-locks-in-transactions.js';
-import { hasOnlyUnknownHosts } from './nestjs-cls.adapter.js';
 
 const UNKNOWN_HOST_WARNING =
   'The application uses @nestjs-cls/transactional, but the adapter in the option transactions has not got its ' +

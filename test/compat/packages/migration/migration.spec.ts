@@ -1,10 +1,10 @@
 import { cpSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
-import { Installation, pack } from '../../../support/installation.js';
-import { readPackageJson, ROOT } from '../../../support/source.js';
-import { limitConcurrency } from '../../../support/limit-concurrency.js';
-import { startRedisServer } from '../../../support/redis-server.js';
+import { Installation, pack } from '../../../support/processes/installation.js';
+import { limitConcurrency } from '../../../support/processes/limit-concurrency.js';
+import { readPackageJson, ROOT } from '../../../support/repository/source.js';
+import { startRedisServer } from '../../../support/servers/redis-server.js';
 import { RollingDeploy } from './rolling-deploy.js';
 
 const OWN = ['@nestjs/common', '@nestjs/core', '@types/node', 'ioredis', 'reflect-metadata', 'rxjs', 'typescript'];

@@ -1,7 +1,7 @@
 import { type ChildProcess, fork } from 'node:child_process';
 import { once } from 'node:events';
 import { join } from 'node:path';
-import { NonRetryableError, until } from '../../../support/until.js';
+import { NonRetryableError, until } from '../../../support/time/until.js';
 
 /** How many deposits each replica makes beside those of the next version. */
 const SIDE_BY_SIDE = 30;

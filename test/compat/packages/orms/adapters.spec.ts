@@ -5,11 +5,14 @@ import { promisify } from 'node:util';
 import { afterAll, beforeAll, describe, expect, it, jest } from '@jest/globals';
 import { MongoClient } from 'mongodb';
 import { requireNodeWithSqlite } from '../../../../tools/requirements.mjs';
-import { type Dependencies, Installation, pack } from '../../../support/installation.js';
-import { limitConcurrency } from '../../../support/limit-concurrency.js';
-import { type MariaDbServer, startMariaDb } from '../../../support/mariadb-server.js';
-import { type MongoDbServer, startMongoDb } from '../../../support/mongodb-server.js';
-import { type MySqlServer, startMySql } from '../../../support/mysql-server.js';
+import { type Dependencies, Installation, pack } from '../../../support/processes/installation.js';
+import { limitConcurrency } from '../../../support/processes/limit-concurrency.js';
+import { readPackageJson, ROOT } from '../../../support/repository/source.js';
+import { type MariaDbServer, startMariaDb } from '../../../support/servers/mariadb-server.js';
+import { type MongoDbServer, startMongoDb } from '../../../support/servers/mongodb-server.js';
+import { type MySqlServer, startMySql } from '../../../support/servers/mysql-server.js';
+import { type PostgresServer, startPostgres } from '../../../support/servers/postgres-server.js';
+import { type RedisServer, startRedisServer } from '../../../support/servers/redis-server.js';
 import {
   CREATE_TABLE,
   createMongoDbWallets,
@@ -18,10 +21,7 @@ import {
   expectOrmSuitePasses,
   ORM_SUITES_FOLDER,
   queryPostgres,
-} from '../../../support/orm-suites.js';
-import { type PostgresServer, startPostgres } from '../../../support/postgres-server.js';
-import { type RedisServer, startRedisServer } from '../../../support/redis-server.js';
-import { readPackageJson, ROOT } from '../../../support/source.js';
+} from '../../../support/suites/orm-suites.js';
 
 const COMMON = getPinnedVersions(
   '@nestjs/common',

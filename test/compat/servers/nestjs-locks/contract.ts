@@ -4,9 +4,9 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { LockManager } from 'nestjs-locked';
 import { NestLocksStore } from 'nestjs-locked/nestjs-locks';
-import { type BackendAddress, openBackend } from '../../../support/backend-address.js';
-import { TestProcess } from '../../../support/test-process.js';
-import { until } from '../../../support/until.js';
+import { type BackendAddress, openBackend } from '../../../support/backends/backend-address.js';
+import { TestProcess } from '../../../support/processes/test-process.js';
+import { until } from '../../../support/time/until.js';
 
 type Store = Pick<NestLocksStore, 'acquire' | 'renew' | 'release'>;
 

@@ -1,8 +1,8 @@
 import { afterAll, beforeAll, describe } from '@jest/globals';
-import { startEtcd } from '../../../support/etcd-server.js';
-import { startMariaDb } from '../../../support/mariadb-server.js';
-import { startPostgres } from '../../../support/postgres-server.js';
-import { startRedisServer } from '../../../support/redis-server.js';
+import { startEtcd } from '../../../support/servers/etcd-server.js';
+import { startMariaDb } from '../../../support/servers/mariadb-server.js';
+import { startPostgres } from '../../../support/servers/postgres-server.js';
+import { startRedisServer } from '../../../support/servers/redis-server.js';
 import { describeStore } from './contract.js';
 
 describe.each([

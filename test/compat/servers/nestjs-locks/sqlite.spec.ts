@@ -2,7 +2,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll } from '@jest/globals';
-import { describeWithSqlite } from '../../../support/sqlite-node.js';
+import { describeWithSqlite } from '../../../support/backends/sqlite-node.js';
 import { describeStore } from './contract.js';
 
 describeWithSqlite(import.meta.filename, 'the store of @nestjs/locks on SQLite', () => {

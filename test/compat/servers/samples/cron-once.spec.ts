@@ -1,8 +1,8 @@
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
-import { MovableClock } from '../../../support/movable-clock.js';
-import { type RedisServer, startRedisServer } from '../../../support/redis-server.js';
-import { until } from '../../../support/until.js';
+import { type RedisServer, startRedisServer } from '../../../support/servers/redis-server.js';
+import { MovableClock } from '../../../support/time/movable-clock.js';
+import { until } from '../../../support/time/until.js';
 import { SampleProcess } from './sample-process.js';
 
 const TICK_MS = 10_000;

@@ -8,10 +8,10 @@ import { AppModule as RentalsModule } from '../../../../docs/snippets/reservatio
 import { AppModule as ReportsModule } from '../../../../docs/snippets/task-scheduling/app.module.js';
 import { ReportsService } from '../../../../docs/snippets/task-scheduling/reports.service.js';
 import { DocumentsController } from '../../../../docs/snippets/who-is-editing/documents.controller.js';
-import { closeApp, type HttpClient, startHttpApp } from '../../../support/apps.js';
-import { MessageCollector } from '../../../support/message-collector.js';
-import { type RedisServer, startRedisServer } from '../../../support/redis-server.js';
-import { until } from '../../../support/until.js';
+import { closeApp, type HttpClient, startHttpApp } from '../../../support/applications/apps.js';
+import { MessageCollector } from '../../../support/applications/message-collector.js';
+import { type RedisServer, startRedisServer } from '../../../support/servers/redis-server.js';
+import { until } from '../../../support/time/until.js';
 
 // These tests run the root modules of the pages about jobs and reservations, with several replicas on one Redis.
 let redis: RedisServer;

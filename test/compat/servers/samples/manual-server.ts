@@ -1,6 +1,6 @@
 import { type IncomingMessage, type ServerResponse } from 'node:http';
-import { until } from '../../../support/until.js';
-import { LocalServer } from '../../../support/local-server.js';
+import { LocalServer } from '../../../support/applications/local-server.js';
+import { until } from '../../../support/time/until.js';
 
 /** Responds when the test calls `respond`. */
 export class ManualServer extends LocalServer {

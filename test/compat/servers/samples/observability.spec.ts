@@ -1,8 +1,8 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
-import { type RedisServer, startRedisServer } from '../../../support/redis-server.js';
-import { until } from '../../../support/until.js';
+import { type RedisServer, startRedisServer } from '../../../support/servers/redis-server.js';
+import { until } from '../../../support/time/until.js';
 import { type HttpResponse, fetchOnce, send } from './http.js';
 import { SampleProcess } from './sample-process.js';
 

@@ -1,6 +1,6 @@
 import { type IncomingMessage, type ServerResponse } from 'node:http';
 import { json } from 'node:stream/consumers';
-import { LocalServer } from '../../../support/local-server.js';
+import { LocalServer } from '../../../support/applications/local-server.js';
 
 /**
  * A payment provider that charges once for each idempotency key. It refuses a key whose first request still runs, as

@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
-import { type PostgresServer, startPostgres } from '../../../support/postgres-server.js';
+import { type PostgresServer, startPostgres } from '../../../support/servers/postgres-server.js';
 import { type HttpResponse, send } from './http.js';
 import { PaymentProvider } from './payment-provider.js';
 import { SampleProcess } from './sample-process.js';

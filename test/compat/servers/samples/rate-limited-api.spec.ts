@@ -1,10 +1,10 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
-import { LockManager } from '../../../../lib/core/index.js';
 import { RedisBackend } from '../../../../lib/backends/redis/index.js';
-import { type RedisServer, startRedisServer } from '../../../support/redis-server.js';
-import { until } from '../../../support/until.js';
-import { ManualServer } from './manual-server.js';
+import { LockManager } from '../../../../lib/core/index.js';
+import { type RedisServer, startRedisServer } from '../../../support/servers/redis-server.js';
+import { until } from '../../../support/time/until.js';
 import { type HttpResponse, send } from './http.js';
+import { ManualServer } from './manual-server.js';
 import { SampleProcess } from './sample-process.js';
 
 const LIMIT = 3;

@@ -3,9 +3,9 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
-import { startMariaDb } from '../../../support/mariadb-server.js';
-import { type PostgresServer, startPostgres } from '../../../support/postgres-server.js';
-import { ROOT } from '../../../support/source.js';
+import { ROOT } from '../../../support/repository/source.js';
+import { startMariaDb } from '../../../support/servers/mariadb-server.js';
+import { type PostgresServer, startPostgres } from '../../../support/servers/postgres-server.js';
 import { type HttpResponse, send } from './http.js';
 import { type SampleProcess, useTwoReplicas } from './sample-process.js';
 
@@ -104,7 +104,7 @@ it('a room on MariaDB is booked once, and a repeated request gets the first book
   const server = await startMariaDb();
   try {
     const program = join(import.meta.dirname, 'rooms.process.ts');
-    const loader = ['--disable-warning=ExperimentalWarning', '--import', './test/support/typescript.mjs'];
+    const loader = ['--disable-warning=ExperimentalWarning', '--import', './test/support/processes/typescript.mjs'];
     const child = spawn(process.execPath, [...loader, program, server.url], { timeout: 100_000 });
     const [stdout, stderr] = await Promise.all([text(child.stdout), text(child.stderr)]);
     expect(stderr).toBe('');

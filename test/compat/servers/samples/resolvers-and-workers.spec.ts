@@ -2,8 +2,8 @@ import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { type ClientProxy, ClientProxyFactory, Transport } from '@nestjs/microservices';
 import { Queue } from 'bullmq';
 import { lastValueFrom, timeout } from 'rxjs';
-import { type RedisServer, startRedisServer } from '../../../support/redis-server.js';
-import { until } from '../../../support/until.js';
+import { type RedisServer, startRedisServer } from '../../../support/servers/redis-server.js';
+import { until } from '../../../support/time/until.js';
 import { send } from './http.js';
 import { SampleProcess, useTwoReplicas } from './sample-process.js';
 

@@ -1,8 +1,8 @@
 import { join } from 'node:path';
 import { afterAll, beforeAll } from '@jest/globals';
-import { ROOT } from '../../../support/source.js';
-import { TestProcess } from '../../../support/test-process.js';
-import { NonRetryableError, until } from '../../../support/until.js';
+import { TestProcess } from '../../../support/processes/test-process.js';
+import { ROOT } from '../../../support/repository/source.js';
+import { NonRetryableError, until } from '../../../support/time/until.js';
 
 /**
  * An application in a process of its own, which gets the URLs of its servers as variables. Its name is the folder of a

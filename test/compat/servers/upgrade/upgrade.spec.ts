@@ -5,12 +5,12 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
 import { transformSync } from '@swc/core';
-import { startPostgres } from '../../../support/postgres-server.js';
-import { startRedisServer } from '../../../support/redis-server.js';
-import { ROOT } from '../../../support/source.js';
-import { swcOptions } from '../../../support/swc-options.mjs';
-import { TestProcess } from '../../../support/test-process.js';
-import { until } from '../../../support/until.js';
+import { swcOptions } from '../../../support/processes/swc-options.mjs';
+import { TestProcess } from '../../../support/processes/test-process.js';
+import { ROOT } from '../../../support/repository/source.js';
+import { startPostgres } from '../../../support/servers/postgres-server.js';
+import { startRedisServer } from '../../../support/servers/redis-server.js';
+import { until } from '../../../support/time/until.js';
 import type { Command, Settings } from './replica.process.js';
 
 /** A commit that has the stored formats of version 1.0. After the release, this is the tag of 1.0.0. */

@@ -4,7 +4,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { afterEach, describe, expect, it } from '@jest/globals';
 import { NestFactory } from '@nestjs/core';
 import { type Lock, LockService } from 'nestjs-locked';
-import { until } from '../../../support/until.js';
+import { until } from '../../../support/time/until.js';
 import { type Client, TOPOLOGIES } from './topologies.js';
 
 const REPLICAS = 3;

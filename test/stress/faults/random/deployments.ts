@@ -5,19 +5,19 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createConnection, type RowDataPacket } from 'mysql2/promise';
 import { requireNodeWithSqlite } from '../../../../tools/requirements.mjs';
-import { type BackendAddress } from '../../../support/backend-address.js';
-import { type EtcdServer, startEtcdCluster } from '../../../support/etcd-server.js';
-import { startMariaDb } from '../../../support/mariadb-server.js';
-import { startMongoReplicaSet } from '../../../support/mongodb-replica-set.js';
-import { type MongoDbServer, REPLICA_SET_NAME, startMongoDb } from '../../../support/mongodb-server.js';
-import { type TestServer } from '../../../support/test-server.js';
-import { startPostgres } from '../../../support/postgres-server.js';
-import { type RedisServer, startRedisServer } from '../../../support/redis-server.js';
-import { until } from '../../../support/until.js';
-import { startZooKeeperEnsemble } from '../../../support/zookeeper-ensemble.js';
+import { type BackendAddress } from '../../../support/backends/backend-address.js';
+import { type EtcdServer, startEtcdCluster } from '../../../support/servers/etcd-server.js';
+import { startMariaDb } from '../../../support/servers/mariadb-server.js';
+import { startMongoReplicaSet } from '../../../support/servers/mongodb-replica-set.js';
+import { type MongoDbServer, REPLICA_SET_NAME, startMongoDb } from '../../../support/servers/mongodb-server.js';
+import { startPostgres } from '../../../support/servers/postgres-server.js';
+import { type RedisServer, startRedisServer } from '../../../support/servers/redis-server.js';
+import { type TestServer } from '../../../support/servers/test-server.js';
+import { startZooKeeperEnsemble } from '../../../support/servers/zookeeper-ensemble.js';
+import { until } from '../../../support/time/until.js';
+import { type FaultRun } from './fault-run.js';
 import { type Fault } from './faults.js';
 import { monotonicMs } from './messages.js';
-import { type FaultRun } from './fault-run.js';
 
 /** Servers of one kind, and their faults. */
 export interface Deployment {

@@ -1,12 +1,12 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { createRandomGenerator } from '../../../../lib/testing/conformance/create-random-generator.js';
-import { type CompiledSources } from '../../../support/compiled-sources.js';
-import { TcpProxy } from '../../../support/tcp-proxy.js';
-import { until } from '../../../support/until.js';
-import { FencedCounters } from './fenced-counters.js';
-import { connectionFaults, type Fault, processFaults } from './faults.js';
-import { type Hold, type Report } from './messages.js';
+import { type CompiledSources } from '../../../support/processes/compiled-sources.js';
+import { TcpProxy } from '../../../support/proxies/tcp-proxy.js';
+import { until } from '../../../support/time/until.js';
 import { type Deployment } from './deployments.js';
+import { connectionFaults, type Fault, processFaults } from './faults.js';
+import { FencedCounters } from './fenced-counters.js';
+import { type Hold, type Report } from './messages.js';
 import { Worker } from './worker.js';
 
 export interface FaultRunOptions {

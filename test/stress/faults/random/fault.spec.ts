@@ -1,11 +1,11 @@
 import { afterAll, describe, expect, it, jest } from '@jest/globals';
-import { CompiledSources } from '../../../support/compiled-sources.js';
-import { limitConcurrency } from '../../../support/limit-concurrency.js';
+import { CompiledSources } from '../../../support/processes/compiled-sources.js';
+import { limitConcurrency } from '../../../support/processes/limit-concurrency.js';
 import { SEED } from '../../seed.js';
+import { DEPLOYMENTS } from './deployments.js';
+import { FaultRun, type FaultRunOptions } from './fault-run.js';
 import { holderStopped } from './faults.js';
 import { findOverlaps, findViolations } from './oracles.js';
-import { FaultRun, type FaultRunOptions } from './fault-run.js';
-import { DEPLOYMENTS } from './deployments.js';
 
 type SiteName = keyof typeof DEPLOYMENTS;
 

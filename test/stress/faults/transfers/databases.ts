@@ -1,7 +1,7 @@
 import { createPool } from 'mysql2/promise';
-import { startMariaDb } from '../../../support/mariadb-server.js';
-import { startMongoDb } from '../../../support/mongodb-server.js';
-import { startPostgres } from '../../../support/postgres-server.js';
+import { startMariaDb } from '../../../support/servers/mariadb-server.js';
+import { startMongoDb } from '../../../support/servers/mongodb-server.js';
+import { startPostgres } from '../../../support/servers/postgres-server.js';
 
 export type DatabaseKind = 'postgres' | 'mariadb' | 'mongodb';
 

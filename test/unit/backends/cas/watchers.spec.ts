@@ -1,0 +1,60 @@
+import { once } from 'node:events';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
+import { Watchers } from '../../../../lib/backends/cas/utils/watchers.js';
+import { useFakeTimeouts } from '../../../support/time/fake-timeouts.js';
+import { until } from '../../../support/time/until.js';
+
+/** This is longer than the delay before the first reconnect. */
+const RECONNECT_MS = 150;
+
+describe('the connection for notifications', () => {
+  let connections: AbortController[];
+  let watchers: Watchers;
+
+  beforeEach(() => {
+    useFakeTimeouts();
+    connections = [];
+    watchers = new Watchers(async (connection, onConnected) => {
+      connections.push(connection);
+      onConnected();
+      await once(connection.signal, 'abort');
+    });
+  });
+
+  afterEach(async () => {
+    await watchers.close();
+    jest.useRealTimers();
+  });
+
+  const listOpenStates = (): boolean[] => connections.map(({ signal }) => !signal.aborted);
+
+  it('is kept for a watcher that follows soon, closed after the last one, and opened again for the next', async () => {
+    watchers.add('first', () => undefined)();
+    jest.advanceTimersByTime(1_000);
+    const remove = watchers.add('second', () => undefined);
+    jest.advanceTimersByTime(60_000);
+    expect(listOpenStates()).toEqual([true]);
+    remove();
+    jest.advanceTimersByTime(5_000);
+    await sleep(RECONNECT_MS);
+    expect(listOpenStates()).toEqual([false]);
+    watchers.add('third', () => undefined);
+    await until('it is opened again', () => connections.length === 2);
+  });
+
+  it('is opened again for a watcher that is added while it is closing', async () => {
+    watchers.add('first', () => undefined)();
+    jest.advanceTimersByTime(5_000);
+    watchers.add('second', () => undefined);
+    await until('it is opened again', () => connections.length === 2);
+    expect(listOpenStates()).toEqual([false, true]);
+  });
+
+  it('is not replaced if it is lost while there is no watcher', async () => {
+    watchers.add('first', () => undefined)();
+    connections[0]!.abort();
+    await sleep(RECONNECT_MS);
+    expect(listOpenStates()).toEqual([false]);
+  });
+});

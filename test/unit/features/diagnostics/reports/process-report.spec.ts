@@ -1,0 +1,328 @@
+import { beforeEach, describe, expect, it, jest } from '@jest/globals';
+import { MemoryBackend } from '../../../../../lib/backends/memory/index.js';
+import { INTERNALS } from '../../../../../lib/core/api/internals.js';
+import { LockManager } from '../../../../../lib/core/index.js';
+import {
+  type ProcessReport,
+  parseReport,
+  readReports,
+  serializeReport,
+} from '../../../../../lib/features/diagnostics/reports/process-report.js';
+import { POLL_INTERVAL_MS, ProcessReporter } from '../../../../../lib/features/diagnostics/reports/process-reporter.js';
+import { jobOperations } from '../../../../../lib/features/jobs/records/job-operations.js';
+import { VERSION } from '../../../../../lib/utils/version.js';
+import { readPackageJson } from '../../../../support/repository/source.js';
+import { createRepeatableRandom } from '../../../../support/time/repeatable-random.js';
+import { VirtualClock } from '../../../../support/time/virtual-clock.js';
+
+const PROCESS = { application: 'shop', host: 'web-1', pid: 1, operation: undefined };
+jobOperations.add('Job.run');
+
+/** Reports as a LockService does, in virtual time. */
+class ReportingManager extends LockManager {
+  readonly reporter = new ProcessReporter({
+    ...this[INTERNALS],
+    process: PROCESS,
+  });
+
+  override close(): Promise<void> {
+    this.reporter.onStopping();
+    return super.close();
+  }
+
+  lookRegularly(): void {
+    this[INTERNALS].taskRuntime.clock.setTimeout(() => {
+      if (this.isClosing) return;
+      this.reporter.poll();
+      this.lookRegularly();
+    }, POLL_INTERVAL_MS);
+  }
+}
+
+let clock: VirtualClock;
+let memory: MemoryBackend;
+beforeEach(() => {
+  clock = new VirtualClock();
+  memory = new MemoryBackend({ clock, expires: true });
+});
+const never = new Promise<never>(() => undefined);
+
+function open(): ReportingManager {
+  const locks = new ReportingManager(
+    { backend: memory, waitMs: 60_000, drainMs: 0 },
+    { clock, random: createRepeatableRandom() },
+  );
+  locks.lookRegularly();
+  return locks;
+}
+
+async function close(...all: readonly LockManager[]): Promise<void> {
+  const closed = Promise.all(all.map((locks) => locks.close()));
+  await clock.advance(5_000);
+  await closed;
+}
+
+async function reports(): Promise<(ProcessReport | undefined)[]> {
+  return readReports(memory.records);
+}
+
+describe('the report of a process', () => {
+  it('has the version of the package', () => {
+    expect(VERSION).toBe((readPackageJson() as { readonly version?: string }).version);
+  });
+
+  it('names the callers that wait, and the keys that they hold meanwhile', async () => {
+    const locks = open();
+    const other = open();
+    void other.run('b', { operation: 'B.b' }, () => never).catch(() => undefined);
+    void locks
+      .run('a', { operation: 'A.a' }, () => locks.run('b', { operation: 'A.b' }, () => never))
+      .catch(() => undefined);
+    await clock.advance(4_000);
+    const [first, second] = (await reports()).toSorted((a, b) => b!.waiting.length - a!.waiting.length);
+    expect(first).toMatchObject({
+      waiting: [{ key: 'b', operation: 'A.b', waiterCount: 1, heldKeys: ['a'], isLeaderCandidate: false }],
+      holding: [{ key: 'a', operation: 'A.a', hasBody: true }],
+    });
+    expect(second).toMatchObject({ waiting: [], holding: [{ key: 'b', operation: 'B.b' }], losses: [] });
+    await close(locks, other);
+  });
+
+  it('names the keys that a call for several keys holds while it waits for the next', async () => {
+    const locks = open();
+    const other = open();
+    void other.run('c', () => never).catch(() => undefined);
+    void locks.run(['c', 'a', 'b'], { operation: 'A.all' }, () => never).catch(() => undefined);
+    await clock.advance(4_000);
+    const waiting = (await reports()).flatMap((report) => report!.waiting);
+    expect(waiting).toMatchObject([{ key: 'c', operation: 'A.all', heldKeys: ['b', 'a'] }]);
+    await close(locks, other);
+  });
+
+  it('is deleted when the process has had no lock for a while', async () => {
+    const locks = open();
+    const lock = await locks.acquire('a');
+    await clock.advance(4_000);
+    expect(await reports()).toHaveLength(1);
+    await lock.release();
+    await clock.advance(10_000);
+    expect(await reports()).toEqual([]);
+    await close(locks);
+  });
+
+  it('says for how long the process did not run, and which locks that cost', async () => {
+    const locks = open();
+    const lock = await locks.acquire('a', { operation: 'A.a' });
+    await clock.advance(1_000);
+    clock.stall(12_000);
+    await clock.advance(4_000);
+    const [report] = await reports();
+    expect(report).toMatchObject({
+      lossCount: 1,
+      losses: [{ key: 'a', operation: 'A.a', reason: 'lease-expired' }],
+      pauses: { count: 1 },
+    });
+    expect(report!.pauses.longestMs).toBeGreaterThan(11_000);
+    expect(() => lock.assertHeld()).toThrow(/"a" was lost: this process did not run for 1[012]\.\d s\./);
+    await close(locks);
+  });
+
+  it('has at most 5,000 bytes and something of each list, and counts the rest', () => {
+    const key = `${'"'.repeat(200)}🔒`;
+    const entries = <T>(entry: T): T[] => Array.from({ length: 40 }, () => entry);
+    const points = Array.from({ length: 30 }, () => 100_000);
+    const text = serializeReport({
+      version: VERSION,
+      process: PROCESS,
+      state: 'working',
+      writtenAt: 0,
+      leaderFailures: [],
+      waiting: entries({ key, waitingMs: 1, waiterCount: 1, heldKeys: [key], isLeaderCandidate: false }),
+      holding: entries({ key, heldMs: 1, hasBody: true, isLeader: false }),
+      refusals: entries({ key, count: 1, firstAgoMs: 1, lastAgoMs: 1 }),
+      omitted: { waiting: 1, holding: 2, refusals: 3 },
+      activity: { held: points, waiting: points, refused: points, failed: points, lost: points, newestAgoMs: 9_999 },
+      losses: entries({
+        key,
+        operation: undefined,
+        reason: 'lease-expired',
+        agoMs: 1,
+        lateMs: 1,
+        unconfirmedMs: 1,
+      } as const),
+      lossCount: 40,
+      activeMs: 0,
+      pauses: { count: 0, longestMs: 0 },
+    });
+    expect(Buffer.byteLength(text)).toBeLessThanOrEqual(5_000);
+    const { holding, losses, omitted, refusals, waiting } = parseReport(text)!;
+    for (const list of [holding, losses, refusals, waiting]) expect(list.length).toBeGreaterThan(0);
+    expect(omitted).toEqual({
+      waiting: 41 - waiting.length,
+      holding: 42 - holding.length,
+      refusals: 43 - refusals.length,
+    });
+  });
+
+  it('lists refused keys and leaders before older holds, and counts what it leaves out', async () => {
+    const locks = open();
+    for (let index = 0; index < 100; index += 1) await locks.acquire(`old:${index}`);
+    void locks.runAsLeader('leader', () => never).catch(() => undefined);
+    await locks.acquire('refused', { waitMs: Infinity });
+    await locks.tryAcquire('refused');
+    const other = open();
+    for (let index = 0; index < 50; index += 1) void other.acquire(`old:${index}`).catch(() => undefined);
+    void other.runAsLeader('leader', () => never).catch(() => undefined);
+    await clock.advance(4_000);
+    const [holder, waiter] = (await reports()).toSorted((a, b) => b!.holding.length - a!.holding.length);
+    expect(holder!.holding.slice(0, 3)).toMatchObject([
+      { key: 'refused', isLeader: false },
+      { key: 'leader', isLeader: true },
+      { key: 'old:0', isLeader: false },
+    ]);
+    expect(holder).toMatchObject({ omitted: { holding: 102 - holder!.holding.length }, activity: { held: [102] } });
+    expect(waiter).toMatchObject({ omitted: { waiting: 50 - waiter!.waiting.length }, activity: { waiting: [50] } });
+    await close(other, locks);
+  });
+
+  it('has the figures of the last five minutes in buckets of ten seconds', async () => {
+    const locks = open();
+    await locks.acquire('a');
+    await locks.acquire('b', { maxHoldMs: 25_000 });
+    await clock.advance(11_000);
+    await Promise.all([locks.tryAcquire('a'), locks.tryAcquire('a'), locks.tryAcquire('b')]);
+    void locks.acquire('a', { waitMs: Infinity }).catch(() => undefined);
+    await clock.advance(24_000);
+    const [report] = await readReports(memory.records);
+    expect(report!.activity).toEqual({
+      held: [2, 2, 1, 1],
+      waiting: [0, 1, 1, 1],
+      refused: [0, 3, 0, 0],
+      failed: [0, 0, 0, 0],
+      lost: [0, 0, 1, 0],
+      newestAgoMs: 5_000 - report!.ageMs,
+    });
+    await clock.advance(300_000);
+    const [ones, zeros] = [1, 0].map((value) => Array.from({ length: 30 }, () => value));
+    expect(await reports()).toMatchObject([{ activity: { held: ones, refused: zeros, lost: zeros } }]);
+    await close(locks);
+  });
+
+  it('is read with its ID and version, and the reader learns of other formats', async () => {
+    const locks = open();
+    await locks.acquire('a');
+    await memory.records.write('report/new', { value: '{"format":2}', ttlMs: 30_000 }, undefined);
+    await clock.advance(3_000);
+    const onUnreadable = jest.fn();
+    const [first] = await readReports(memory.records, { onUnreadable });
+    expect(onUnreadable).toHaveBeenCalledTimes(1);
+    await clock.advance(3_000);
+    const [second] = await readReports(memory.records);
+    expect(second!.id).toBe(first!.id);
+    expect(second!.recordVersion).not.toBe(first!.recordVersion);
+    await close(locks);
+  });
+});
+
+/** Returns a process that reports, and another one that holds the key `a` and does not report. */
+async function openBehindHolder(): Promise<[ReportingManager, LockManager]> {
+  const holder = new LockManager({ backend: memory, drainMs: 0 }, { clock });
+  await holder.acquire('a');
+  return [open(), holder];
+}
+
+describe('the refusals in a report', () => {
+  it('include calls that try once, wait briefly, or are aborted while they wait', async () => {
+    const [locks, holder] = await openBehindHolder();
+    await locks.tryAcquire('a');
+    const controller = new AbortController();
+    void locks.acquire('a', { waitMs: 200 }).catch(() => undefined);
+    void locks.acquire('a', { signal: controller.signal, operation: 'A.a' }).catch(() => undefined);
+    await clock.advance(800);
+    controller.abort();
+    await clock.advance(2_200);
+    expect(await reports()).toMatchObject([
+      { refusals: [{ key: 'a', operation: 'A.a', count: 3, firstAgoMs: 3_000, lastAgoMs: 2_200 }] },
+    ]);
+    await close(locks, holder);
+  });
+
+  it('leave out skipped jobs, internal keys, reservations, removed waiters and leader candidates', async () => {
+    const [locks, holder] = await openBehindHolder();
+    await locks.tryAcquire('a', { operation: 'Job.run' });
+    await locks.reserve('a', { ttlMs: 1_000 });
+    for (const manager of [holder, locks]) {
+      void manager[INTERNALS].run('nestjs-locked:a', { waitMs: 0 }, () => never).catch(() => undefined);
+    }
+    await clock.advance(500);
+    const removed = locks.acquire('a').catch((error: unknown) => error);
+    await holder.forceRelease('a', (await holder.inspect('a')).waiters[0]!);
+    await clock.advance(500);
+    expect(await removed).toMatchObject({ reason: 'forced' });
+    const controller = new AbortController();
+    const candidate = locks.runAsLeader('a', () => never, { signal: controller.signal });
+    await clock.advance(500);
+    controller.abort();
+    await candidate;
+    await clock.advance(2_000);
+    expect(await reports()).toMatchObject([{ refusals: [], activity: { refused: [0] } }]);
+    await close(locks, holder);
+  });
+
+  it('cause a report every three seconds while a key is refused all the time', async () => {
+    const [locks, holder] = await openBehindHolder();
+    const write = jest.spyOn(memory.records, 'write');
+    for (let index = 0; index < 24; index += 1) {
+      await locks.tryAcquire('a');
+      await clock.advance(POLL_INTERVAL_MS);
+    }
+    await holder.acquire('b');
+    await locks.tryAcquire('b');
+    await close(locks, holder);
+    const kinds = write.mock.calls.map(([, content]) => parseReport(content?.value ?? '')?.state);
+    expect(kinds).toEqual(['working', 'working', 'working', 'working', 'stopped']);
+  });
+
+  it('start a new streak after a minute, and stay in the last report for five minutes', async () => {
+    const [locks, holder] = await openBehindHolder();
+    const counts: number[] = [];
+    for (const quietMs of [59_000, 61_000, 295_000]) {
+      await locks.tryAcquire('a');
+      await clock.advance(quietMs);
+      counts.push((await reports())[0]!.refusals[0]!.count);
+    }
+    expect(counts).toEqual([1, 2, 1]);
+    await clock.advance(15_000);
+    expect(await reports()).toEqual([]);
+    const write = jest.spyOn(memory.records, 'write');
+    await clock.advance(60_000);
+    expect(write).not.toHaveBeenCalled();
+    await close(locks, holder);
+  });
+
+  it('keep the longest streak among 100,000 refused keys, and count the others', async () => {
+    const [locks, holder] = await openBehindHolder();
+    for (let round = 0; round < 2; round += 1) {
+      await locks.tryAcquire('a');
+      await clock.advance(POLL_INTERVAL_MS);
+    }
+    const { refusals } = locks.reporter['history'];
+    const take = jest.spyOn(refusals, 'take');
+    for (let round = 0; round < 10; round += 1) {
+      for (let index = 0; index < 10_000; index += 1)
+        refusals.record(`${round}:${index}`, undefined, clock.now(), false);
+      await clock.advance(POLL_INTERVAL_MS);
+    }
+    expect(take.mock.results[0]!.value).toMatchObject({ overflowCount: 9_000 });
+    await clock.advance(3_000);
+    const [report] = await reports();
+    expect(report!.refusals[0]).toMatchObject({ key: 'a', count: 2 });
+    expect(report!.refusals.length + report!.omitted.refusals).toBe(100_001);
+    expect(report!.activity.refused).toEqual([100_002]);
+    await clock.advance(300_000);
+    await locks.tryAcquire('a');
+    await clock.advance(3_000);
+    expect(await reports()).toMatchObject([{ refusals: [{ key: 'a' }], omitted: { refusals: 0 } }]);
+    await close(locks, holder);
+  });
+});
