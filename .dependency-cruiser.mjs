@@ -108,6 +108,11 @@ export default {
       from: { pathNot: inLib('features', 'testing', 'index.ts', 'lock.module.ts') },
       to: { path: inLib('features', 'testing') },
     },
+    {
+      name: 'features-get-no-runtime-and-no-queue',
+      from: { path: inLib('features') },
+      to: { path: inLib('core/queue', 'core/runtime/runtime.ts') },
+    },
     { name: 'no-cycle', from: {}, to: { circular: true } },
     {
       name: 'only-interop-imports-a-private-file-of-nest',

@@ -24,11 +24,12 @@ import { LossLogger } from './loss-logger.js';
 @SetMetadata(LOCK_SERVICE_METADATA, true)
 @Injectable()
 export class LockService extends LockManager {
-  /** @internal */
-  constructor(...args: ConstructorParameters<typeof LockManager>) {
-    super(...args);
-    this[INTERNALS].addObserver(new LossLogger(this.backend.leaseOption));
-  }
+  /**
+   * This class has no constructor, because Nest would try to inject its parameters into a subclass.
+   *
+   * @internal
+   */
+  readonly lossLogger = new LossLogger(this);
 }
 
 /**

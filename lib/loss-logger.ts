@@ -1,7 +1,9 @@
 // These are the real timers. With fake ones, a test that runs all of its timers would see those of this class.
 import { setImmediate, setTimeout } from 'node:timers';
 import { Logger } from '@nestjs/common';
+import { INTERNALS } from './core/api/internals.js';
 import type { LockObserver, Loss } from './core/api/lock-observer.interface.js';
+import type { LockManager } from './core/lock-manager.js';
 import { describeLeaseExpiry, LockLostError } from './errors/lock-lost.error.js';
 import { quote, withDocsLink } from './errors/messages.js';
 
@@ -18,8 +20,9 @@ export class LossLogger implements LockObserver {
   private readonly losses: Loss[] = [];
   private isWaiting = false;
 
-  /** @param leaseOption See `LockBackend.leaseOption`. */
-  constructor(private readonly leaseOption: string | undefined) {}
+  constructor(private readonly locks: LockManager) {
+    locks[INTERNALS].addObserver(this);
+  }
 
   onLost(loss: Loss): void {
     this.losses.push(loss);
@@ -49,7 +52,7 @@ export class LossLogger implements LockObserver {
     const losses = this.losses.splice(0);
     const abandoned = losses.filter(({ reason }) => reason === 'closed');
     const [first, ...others] = losses.filter(({ reason }) => reason !== 'closed');
-    if (first !== undefined) logger.warn(formatLossWarning(first, others.length, this.leaseOption));
+    if (first !== undefined) logger.warn(formatLossWarning(first, others.length, this.locks.backend.leaseOption));
     if (abandoned.length > 0) logger.warn(formatShutdownWarning(abandoned));
   }
 }

@@ -16,6 +16,7 @@ export type {
   LockKeys,
   LockManagerOptions,
   IsolationLevel,
+  TransactionCaller,
   TransactionOptions,
   TransactionRunner,
   RunOptions,

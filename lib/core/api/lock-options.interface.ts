@@ -104,7 +104,8 @@ export interface TransactionRunner {
    * Runs `body` in a transaction. The transaction is committed before the returned promise resolves, and is rolled back
    * if the promise rejects. If the caller already holds the lock, `body` joins the transaction of that lock.
    *
-   * @param caller The call with `transaction: true`. It is missing if the application calls this method itself.
+   * @param caller The call with `transaction: true`. A runner that wraps another must pass it on. Without it, the
+   * callbacks of `afterCommit` run before the lock is released.
    * @throws LockConfigError if it is called inside a transaction that was not opened for this lock, or if it cannot
    * follow an option.
    */

@@ -43,7 +43,7 @@ const EXHAUSTED_POOL_WAIT_MS = 500;
 /** Handles the transaction that the client is asked for, in place of the ORM. */
 type Interceptor<Handle> = (call: TransactionCall<Handle>) => Promise<unknown>;
 
-/** The contexts of core/handles/transaction-context.ts, with the types of one ORM. */
+/** The contexts of transaction-context.ts, with the types of one ORM. */
 type Context<Handle> = { readonly client: object } & (
   | { readonly kind: 'member' | 'listener' | 'suspended'; readonly transaction: TransactionScope<Handle> }
   | { readonly kind: 'application'; readonly isOpen: () => boolean; readonly getHandle: () => Handle | undefined }

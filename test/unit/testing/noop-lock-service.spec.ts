@@ -119,7 +119,7 @@ describe('NoopLockService', () => {
       .overrideProvider(LockService)
       .useValue(new NoopLockService())
       .overrideProvider(getLockServiceToken('other'))
-      .useValue(new NoopLockService())
+      .useClass(NoopLockService)
       .compile();
     const visits = module.get(Visits);
     await both(visits);

@@ -6,9 +6,11 @@ import {
 } from '../../../invocation/locked-metadata.util.js';
 import { isSameProvider } from '../../../utils/provider-map.js';
 
+const KINDS = ['on-one-instance', 'without-overlapping', 'leader'] as const;
+
 /** Records one use of `@OnOneInstance`, `@WithoutOverlapping` or `@LeaderElection`. */
 export interface JobDeclaration extends LockDeclaration {
-  readonly kind: 'on-one-instance' | 'without-overlapping' | 'leader';
+  readonly kind: (typeof KINDS)[number];
   /** Returns the key for an instance. It throws LockConfigError if the key is invalid. */
   readonly getKey: (instance: object) => string;
   /** Returns whether the method is a job without a key. In that case, the job is named after its class and method. */
@@ -54,5 +56,5 @@ export function getEffectiveUsages(usages: readonly JobUsage[]): InstanceUsage[]
 }
 
 function isJobDeclaration(declaration: LockDeclaration): declaration is JobDeclaration {
-  return 'kind' in declaration;
+  return 'kind' in declaration && KINDS.some((kind) => kind === declaration.kind);
 }
