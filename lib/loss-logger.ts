@@ -4,7 +4,6 @@ import { Logger } from '@nestjs/common';
 import { INTERNALS } from './core/api/internals.js';
 import type { LockObserver, Loss } from './core/api/lock-observer.interface.js';
 import type { LockManager } from './core/lock-manager.js';
-import { describeLeaseExpiry, LockLostError } from './errors/lock-lost.error.js';
 import { quote, withDocsLink } from './errors/messages.js';
 
 /** The shortest time between two warnings about losses. */
@@ -20,7 +19,7 @@ export class LossLogger implements LockObserver {
   private readonly losses: Loss[] = [];
   private isWaiting = false;
 
-  constructor(private readonly locks: LockManager) {
+  constructor(locks: LockManager) {
     locks[INTERNALS].addObserver(this);
   }
 
@@ -50,9 +49,9 @@ export class LossLogger implements LockObserver {
 
   private logLosses(): void {
     const losses = this.losses.splice(0);
-    const abandoned = losses.filter(({ reason }) => reason === 'closed');
-    const [first, ...others] = losses.filter(({ reason }) => reason !== 'closed');
-    if (first !== undefined) logger.warn(formatLossWarning(first, others.length, this.locks.backend.leaseOption));
+    const abandoned = losses.filter(({ error }) => error.reason === 'closed');
+    const [first, ...others] = losses.filter(({ error }) => error.reason !== 'closed');
+    if (first !== undefined) logger.warn(formatLossWarning(first, others.length));
     if (abandoned.length > 0) logger.warn(formatShutdownWarning(abandoned));
   }
 }
@@ -61,10 +60,7 @@ export class LossLogger implements LockObserver {
  * Returns one log message that explains the first loss and counts the others, because a process may lose thousands of
  * locks at once after a pause.
  */
-function formatLossWarning(first: Loss, otherCount: number, leaseOption: string | undefined): string {
-  const { key, reason, operation } = first;
-  const description = reason === 'lease-expired' ? describeLeaseExpiry(first, leaseOption) : undefined;
-  const { message } = new LockLostError(key, reason, description);
+function formatLossWarning({ error: { message }, operation }: Loss, otherCount: number): string {
   const suffix = otherCount === 0 ? '' : ` Other locks that were lost at the same time: ${otherCount}.`;
   return `${operation === undefined ? '' : `${operation}: `}${message}${suffix}`;
 }

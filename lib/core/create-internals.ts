@@ -13,6 +13,7 @@ import type { LocalWaiter } from './queue/local-claim.js';
 import type { LocalQueue } from './queue/local-queue.js';
 import { withTimeout } from './runtime/backend-call.js';
 import type { Runtime } from './runtime/runtime.js';
+import { TrackedCall } from './runtime/tracked-call.js';
 
 /** Wraps the parts of a lock manager, so that no code outside the core gets one of them. */
 export function createInternals(
@@ -23,6 +24,7 @@ export function createInternals(
   return {
     taskRuntime: createTaskRuntime(runtime, lifecycle),
     localState: createLocalState(runtime, queues),
+    rejectCall: (options, error) => void TrackedCall.withoutRequest(runtime, options).reject(error),
     addObserver: (observer) => runtime.addObserver(observer),
     drain: (otherWork, acceptMs) => lifecycle.drain(otherWork, acceptMs),
     prepareClose: () => lifecycle.prepareClose(),

@@ -1,13 +1,13 @@
 import { wrapBackendError } from '../errors/lock-backend.error.js';
 import { LockConfigError } from '../errors/lock-config.error.js';
 import { LockNotAcquiredError } from '../errors/lock-not-acquired.error.js';
-import { markThrownByBody } from '../errors/lock.error.js';
 import { quote } from '../errors/messages.js';
 import { type Clock, type Random, systemClock, systemRandom } from '../utils/clock.js';
 import { TransientMap } from '../utils/transient-map.js';
 import {
   assertOptionsObject,
   isNonEmptyString,
+  isObject,
   type OptionRules,
   requireOption,
   STRING_RULE,
@@ -59,6 +59,7 @@ import { runAsLeader } from './run-as-leader.js';
 import { runInTransaction } from './run-in-transaction.js';
 import { Runtime } from './runtime/runtime.js';
 import { acquireChannel, holdChannel, type LockTrace, traceCall } from './runtime/tracing.js';
+import { TrackedCall } from './runtime/tracked-call.js';
 
 const NO_OPTIONS: RunOptions = Object.freeze({});
 const keepRequest: RequestAdapter = (_key, request) => request;
@@ -151,10 +152,8 @@ export class LockManager {
    * @throws LockConfigError if a key or an option is invalid.
    * @throws the reason of `signal` if the signal aborts before the lock is acquired.
    */
-  async acquire(keys: LockKeys, options?: AcquireOptions): Promise<Lock> {
-    const request =
-      options === undefined ? this.defaultAcquireRequest : resolveLockRequest(options, this.options, false);
-    return this.activate(await this.acquireWithTracing(normalizeKeys(keys), request), request);
+  acquire(keys: LockKeys, options?: AcquireOptions): Promise<Lock> {
+    return this.acquireWithDefaults(keys, options, this.options);
   }
 
   /**
@@ -166,8 +165,7 @@ export class LockManager {
    */
   async tryAcquire(keys: LockKeys, options: AcquireOptions = {}): Promise<Lock | null> {
     try {
-      const request = resolveLockRequest(options, { ...this.options, waitMs: 0 }, false);
-      return this.activate(await this.acquireWithTracing(normalizeKeys(keys), request), request);
+      return await this.acquireWithDefaults(keys, options, { ...this.options, waitMs: 0 });
     } catch (error) {
       if (error instanceof LockNotAcquiredError) return null;
       throw error;
@@ -195,7 +193,7 @@ export class LockManager {
       const request = this.resolveRunOptions(options);
       return this.acquireAndRun(normalizeKeys(keys), request, body);
     } catch (error) {
-      return Promise.reject(error);
+      return Promise.reject(TrackedCall.withoutRequest(this.runtime, options).reject(error));
     }
   }
 
@@ -249,7 +247,7 @@ export class LockManager {
   reserve(keys: readonly string[], options: ReserveOptions): Promise<ReserveManyResult>;
   reserve(keys: LockKeys, options: ReserveOptions): Promise<ReserveResult | ReserveManyResult>;
   reserve(keys: LockKeys, options: ReserveOptions): Promise<ReserveResult | ReserveManyResult> {
-    return this.reservations.reserve(keys, options);
+    return this.trackReservationCall(options, () => this.reservations.reserve(keys, options));
   }
 
   /**
@@ -278,7 +276,7 @@ export class LockManager {
     targets: ReservationTargets,
     options: ExtendReservationOptions,
   ): Promise<Reservation | readonly Reservation[] | null> {
-    return this.reservations.extend(targets, options);
+    return this.trackReservationCall(options, () => this.reservations.extend(targets, options));
   }
 
   /**
@@ -290,7 +288,7 @@ export class LockManager {
    * @experimental A minor version may change the call with a list. The call for one key is stable.
    */
   releaseReservation(targets: ReservationTargets, options: ReservationCallOptions = NO_OPTIONS): Promise<boolean> {
-    return this.reservations.release(targets, options);
+    return this.trackReservationCall(options, () => this.reservations.release(targets, options));
   }
 
   /**
@@ -416,6 +414,34 @@ export class LockManager {
     return this.lifecycle.close();
   }
 
+  private async acquireWithDefaults(
+    keys: LockKeys,
+    options: AcquireOptions | undefined,
+    defaults: ResolvedManagerOptions,
+  ): Promise<Lock> {
+    let call: TrackedCall | undefined;
+    try {
+      const request = options === undefined ? this.defaultAcquireRequest : resolveLockRequest(options, defaults, false);
+      const normalizedKeys = normalizeKeys(keys);
+      call = new TrackedCall(this.runtime, request, normalizedKeys[0]);
+      return this.activate(await this.acquireWithTracing(normalizedKeys, request), request, call);
+    } catch (error) {
+      throw (call ?? TrackedCall.withoutRequest(this.runtime, options)).reject(error);
+    }
+  }
+
+  private async trackReservationCall<T>(options: ReservationCallOptions, send: () => Promise<T>): Promise<T> {
+    const call = TrackedCall.withoutRequest(this.runtime, options);
+    try {
+      const result = await send();
+      if (isObject(result) && 'reserved' in result && result.reserved === false) call.refuse();
+      else call.complete();
+      return result;
+    } catch (error) {
+      throw call.reject(error);
+    }
+  }
+
   private resolveRunOptions(options: RunOptions): LockRequest {
     const cached = this.runRequestCache.get(options);
     if (cached !== undefined) return cached;
@@ -441,27 +467,22 @@ export class LockManager {
     body: Body<T>,
     acquire?: () => Promise<LockHandle>,
   ): Promise<T> {
-    const { lifecycle, runtime } = this;
-    const { transactions } = this.options;
+    const { lifecycle } = this;
+    const call = new TrackedCall(this.runtime, request, keys[0]);
     // A shutdown waits for this call. Exception: with `waitMs: Infinity`, the shutdown waits only if the call already
     // has its lock.
     let pendingCall = request.waitMs === Infinity ? undefined : lifecycle.calls.add();
     try {
-      const lock = this.activate(await this.acquireWithTracing(keys, request, acquire), request);
+      const lock = this.activate(await this.acquireWithTracing(keys, request, acquire), request, call);
       pendingCall ??= lifecycle.calls.add();
+      const runAndRelease = (work: Body<T>): Promise<T> => this.runAndRelease(lock, request, work);
+      const transactions = request.transaction ? this.options.transactions : undefined;
       const run = (): Promise<T> =>
-        request.transaction && transactions !== undefined
-          ? runInTransaction(runtime, transactions, { lock, request, body }, (work) =>
-              this.runAndRelease(lock, request, work),
-            )
-          : this.runAndRelease(lock, request, body);
-      try {
-        if (!holdChannel.hasSubscribers) return await run();
-        return await traceCall(holdChannel, this.createTrace(keys, request, lock), run);
-      } catch (error) {
-        runtime.notify((observer) => observer.onRunRejected?.(error, lock.loss !== undefined));
-        throw error;
-      }
+        transactions ? runInTransaction(transactions, { lock, request, body }, runAndRelease) : runAndRelease(body);
+      if (!holdChannel.hasSubscribers) return await run();
+      return await traceCall(holdChannel, this.createTrace(keys, request, lock), run);
+    } catch (error) {
+      throw call.reject(error);
     } finally {
       pendingCall?.done();
     }
@@ -478,7 +499,7 @@ export class LockManager {
     try {
       result = await lockContextStorage.run(context, invokeEagerly<T>, body, lock);
     } catch (error) {
-      markThrownByBody(error);
+      lock.recordBodyError(error);
       throw error;
     } finally {
       runningBody.done();
@@ -490,18 +511,20 @@ export class LockManager {
   }
 
   /**
-   * Starts the `maxHoldMs` timer of a lock that was just acquired, and returns the lock.
+   * Gives a lock that was just acquired to its call, starts its `maxHoldMs` timer, and returns the lock.
    *
    * @throws the reason of the caller's signal if the signal has aborted in the meantime. In that case, the lock is
    * released.
    */
-  private activate(lock: LockHandle, { maxHoldMs, signal }: LockRequest): LockHandle {
+  private activate(lock: LockHandle, { isLeader, maxHoldMs, signal }: LockRequest, call: TrackedCall): LockHandle {
     if (signal?.aborted) {
       // This can happen if one signal aborts both the holder and this caller. The holder's abort listener runs first
       // and releases the lock, so this caller gets the lock although its signal has aborted.
       void lock.release();
       throw signal.reason;
     }
+    // A leader enters its own lock again for each term, which is no call of the application.
+    if (!(isLeader && lock.isReentered)) lock.assignTo(call);
     if (maxHoldMs !== Infinity && !lock.isReentered) lock.startMaxHoldTimer(maxHoldMs);
     return lock;
   }

@@ -17,6 +17,8 @@ const LEADER_OPTION_RULES: OptionRules<LeaderOptions> = {
   operation: RUN_OPTION_RULES.operation,
 };
 
+const TERM_OPTIONS = { reentrant: true, onLost: 'ignore', [IS_LEADER]: true } as const;
+
 /**
  * How one term as the leader ended: the body returned while this process was still the leader (`'completed'`), the body
  * returned after the lock was lost or released, or threw because of that (`'stopped'`), or the body threw an error of
@@ -56,7 +58,7 @@ export async function runAsLeader(
         // to stop, while the outer lock keeps the key until the body has really stopped.
         result = await locks.run(key, runOptions, () => {
           termStartedAt = runtime.clock.now();
-          return locks.run(key, { reentrant: true, onLost: 'ignore' }, (lock) => runTerm(lock, body, stop.signal));
+          return locks.run(key, TERM_OPTIONS, (lock) => runTerm(lock, body, stop.signal));
         });
       } catch (error) {
         if (stop.signal.aborted) return;

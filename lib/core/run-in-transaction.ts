@@ -2,11 +2,9 @@ import type { TransactionCaller, TransactionRunner } from './api/lock-options.in
 import type { Body } from './api/lock.interface.js';
 import type { LockRequest } from './api/options.js';
 import type { LockHandle } from './handles/lock-handle.js';
-import type { Runtime } from './runtime/runtime.js';
 
 /** Puts the TransactionRunner around the body of a call, and runs the tasks that it leaves for after the release. */
 export async function runInTransaction<T>(
-  runtime: Runtime,
   transactions: TransactionRunner,
   { lock, request, body }: { readonly lock: LockHandle; readonly request: LockRequest; readonly body: Body<T> },
   runAndRelease: (body: Body<T>) => Promise<T>,
@@ -17,19 +15,21 @@ export async function runInTransaction<T>(
     isReentrant: request.reentrant === true,
     afterRelease: (task) => void tasks.push(task),
   };
-  let isOpening = false;
-  const startBody = async (): Promise<T> => {
-    isOpening = false;
-    return body(lock);
+  const runBodyInTransaction = async (): Promise<T> => {
+    let hasBodyStarted = false;
+    const startBody = async (): Promise<T> => {
+      hasBodyStarted = true;
+      return body(lock);
+    };
+    try {
+      return await transactions.run(lock, startBody, options, caller);
+    } catch (error) {
+      if (!hasBodyStarted) lock.recordFailure(error);
+      throw error;
+    }
   };
   try {
-    return await runAndRelease(() => {
-      isOpening = true;
-      return transactions.run(lock, startBody, options, caller);
-    });
-  } catch (error) {
-    if (isOpening && lock.loss === undefined) runtime.notify((observer) => observer.onFailed?.(error));
-    throw error;
+    return await runAndRelease(runBodyInTransaction);
   } finally {
     for (const task of tasks.splice(0)) await task();
   }

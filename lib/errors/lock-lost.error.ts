@@ -10,15 +10,6 @@ export function isForcedRelease(error: unknown): boolean {
   return isLockError(error) && (error as Partial<LockLostError>).reason === 'forced';
 }
 
-/**
- * Returns whether the error reports that the database refused a fencing token.
- *
- * @internal
- */
-export function isFencedError(error: unknown): error is LockError {
-  return isLockError(error) && 'reason' in error && error.reason === 'fenced';
-}
-
 /** The text of the error message for each reason why a lock can be lost. */
 export const LOSS_DESCRIPTIONS = {
   'lease-expired': 'the lease expired before it was renewed. Check for a blocked event loop or a slow backend.',

@@ -1,3 +1,4 @@
+import { INTERNALS } from '../core/api/internals.js';
 import { normalizeKeys } from '../core/api/keys.js';
 import type { RunOptions } from '../core/api/lock-options.interface.js';
 import { resolveLockRequest, RUN_OPTION_RULES } from '../core/api/options.js';
@@ -113,8 +114,9 @@ export function resolveInvocation({
     if (typeof keys === 'function') call.keys = normalizeComputedKeys(computedKeys, input);
     if (getSignal) resolveLockRequest(call.options, PLACEHOLDER_DEFAULTS, true);
   });
-  if (configError !== undefined) throw configError;
-  return call;
+  if (configError === undefined) return call;
+  call.locks[INTERNALS].rejectCall(options, configError);
+  throw configError;
 }
 
 /**

@@ -24,6 +24,8 @@ export interface LockInternals {
   onEnd(listener: (loss: LockLostError | undefined) => void): () => void;
   /** Records the loss and aborts the lock's signal. It does not release the lock. Later calls do nothing. */
   markLost(loss: LockLostError): void;
+  /** Makes the call of this lock count as failed with this error, even if its code catches the error. */
+  recordFailure(error: unknown): void;
   /** Turns `await using` into a no-op for this lock. */
   disableDispose(): void;
 }

@@ -15,6 +15,8 @@ export interface LockManagerInternals {
   readonly localState: LocalState;
   /** Works like `run`, for a key that starts with `INTERNAL_KEY_PREFIX`. The caller must make sure that it is valid. */
   run<T>(key: string, options: RunOptions, body: Body<T>): Promise<T>;
+  /** Tells the observers of a call that has failed before it could call `run`, because its key is invalid. */
+  rejectCall(options: RunOptions, error: unknown): void;
   addObserver(observer: LockObserver): void;
   /**
    * Works like `LockManager.drain`. The arguments have no effect if the drain has already begun.

@@ -1,20 +1,37 @@
-import type { LossDetails, LossReason } from '../../errors/lock-lost.error.js';
+import type { LockLostError, LossDetails } from '../../errors/lock-lost.error.js';
 import type { LockRequest } from './options.js';
 
 /** A lost lock, with the measurements that the process took when it noticed the loss. */
 export interface Loss extends LossDetails {
   readonly key: string;
   readonly operation: string | undefined;
-  readonly reason: LossReason;
+  readonly error: LockLostError;
 }
 
-/** A call that has not got a key, because the key was taken. */
-export interface Refusal {
-  readonly key: string;
-  readonly request: Pick<LockRequest, 'operation' | 'waitMs'>;
-  readonly waitedMs: number;
-  /** Is set if the signal of the call has ended its wait. */
-  readonly abort?: { readonly reason: unknown } | undefined;
+/**
+ * How a call has ended.
+ *
+ * | Type        | The call                                                                                    |
+ * | ----------- | ------------------------------------------------------------------------------------------- |
+ * | `completed` | has released its lock, or has made or changed a reservation. Its body may have thrown       |
+ * | `refused`   | has returned that the key cannot be reserved                                                |
+ * | `aborted`   | has stopped waiting, because its signal has aborted                                         |
+ * | `rejected`  | has thrown an error instead of getting its lock                                             |
+ * | `failed`    | has got its lock, but its transaction has not begun, or this package has refused some work  |
+ * | `lost`      | has lost its lock. Its body may still be running                                            |
+ */
+export type CallResult =
+  | { readonly type: 'completed'; readonly bodyError?: unknown }
+  | { readonly type: 'refused' }
+  | { readonly type: 'aborted'; readonly reason: unknown; readonly waitedMs: number }
+  | { readonly type: 'rejected' | 'failed'; readonly error: unknown }
+  | { readonly type: 'lost'; readonly error: LockLostError };
+
+/** A call of a lock manager that asks for a lock or a reservation. */
+export interface Call {
+  readonly request: Pick<LockRequest, 'operation' | 'waitMs' | 'isLeader'>;
+  /** The first of its keys, if they are known and valid. */
+  readonly key: string | undefined;
 }
 
 /** A term of `runAsLeader` that has ended with an error of its body. */
@@ -32,11 +49,9 @@ export interface LeaderFailure {
  * must neither throw nor acquire or release a lock.
  */
 export interface LockObserver {
-  onRefused?(refusal: Refusal): void;
-  /** A call fails before its body has started, with this error of the backend or of its transaction. */
-  onFailed?(error: unknown): void;
-  /** A call of `run` has got its lock, and rejects. The error may come from a nested call. */
-  onRunRejected?(error: unknown, wasLockLost: boolean): void;
+  /** Is called exactly once for each call, unless the call keeps its lock for ever. */
+  onCallEnded?(call: Call, result: CallResult): void;
+  /** Is called for each key that is lost, before its call ends. A key with `minHoldMs` may outlast its call. */
   onLost?(loss: Loss): void;
   onLeaderFailed?(failure: LeaderFailure): void;
   /** `drainMs` is over, and callers still hold these keys. */

@@ -21,6 +21,7 @@ export async function confirmHeld(runtime: Runtime, lock: LockHandle, request: L
     void lock.renewAndWait().then(() => (lock.held ? stopWaiting() : lock.renewAndWait().then(stopWaiting)));
   });
   if (lock.held && !request.signal?.aborted) return;
+  if (!request.signal?.aborted) lock.recordFailure(lock.createEarlyLossError());
   void lock.release();
   request.signal?.throwIfAborted();
   throw lock.createEarlyLossError();

@@ -2,13 +2,14 @@ import { LockBackendError } from '../../errors/lock-backend.error.js';
 import { LockConfigError } from '../../errors/lock-config.error.js';
 import { LockLostError, LOSS_DESCRIPTIONS, type LossReason } from '../../errors/lock-lost.error.js';
 import { LockNotAcquiredError } from '../../errors/lock-not-acquired.error.js';
-import type { LockError } from '../../errors/lock.error.js';
+import { type LockError, markThrownByBody } from '../../errors/lock.error.js';
 import { allowManyListeners } from '../../utils/abort.js';
 import { Semaphore } from '../../utils/semaphore.js';
 import type { Timer } from '../../utils/timer-heap.js';
 import { INTERNALS, type LockInternals } from '../api/internals.js';
 import type { Lock } from '../api/lock.interface.js';
 import type { Runtime } from '../runtime/runtime.js';
+import type { TrackedCall } from '../runtime/tracked-call.js';
 
 /**
  * The base class of the locks that callers receive. A lock is held until it ends in one of two ways:
@@ -36,6 +37,8 @@ export abstract class LockHandle implements Lock, LockInternals {
   private abortController: AbortController | undefined = undefined;
   private endListeners: Set<(loss: LockLostError | undefined) => void> | undefined = undefined;
   private maxHoldTimer: Timer | undefined = undefined;
+  /** The call that has got this lock. A part of a CompositeLockHandle has none. */
+  private call: TrackedCall | undefined = undefined;
 
   constructor(protected readonly runtime: Runtime) {}
 
@@ -127,6 +130,21 @@ export abstract class LockHandle implements Lock, LockInternals {
     return new LockBackendError(key, `it was lost before your code began, because ${LOSS_DESCRIPTIONS[reason]}`, loss);
   }
 
+  /** Makes the loss or the release of this lock end the call. */
+  assignTo(call: TrackedCall): void {
+    this.call = call;
+    if (this.lossError !== undefined) call.lose(this.lossError);
+  }
+
+  recordFailure(error: unknown): void {
+    this.call?.recordFailure(error);
+  }
+
+  recordBodyError(error: unknown): void {
+    markThrownByBody(error);
+    this.call?.recordBodyError(error);
+  }
+
   /** Revokes the lock after `maxHoldMs`. */
   startMaxHoldTimer(maxHoldMs: number): void {
     const { clock, timers } = this.runtime;
@@ -146,6 +164,7 @@ export abstract class LockHandle implements Lock, LockInternals {
   markLost(loss: LockLostError): void {
     if (this.lossError !== undefined) return;
     this.lossError = loss;
+    this.call?.lose(loss);
     const { abortController } = this;
     // Abort in a microtask, because the signal's listeners may acquire and release locks while the core is still
     // updating its state.
@@ -199,6 +218,7 @@ export abstract class LockHandle implements Lock, LockInternals {
   resolveRelease(wasHeld: boolean): void {
     if (this.resolveReleasePromise === undefined) return;
     this.isReleaseResolved = true;
+    this.call?.complete();
     this.runtime.timeouts.cancel(this.releaseTimeout);
     this.resolveReleasePromise(wasHeld);
   }

@@ -158,8 +158,9 @@ export class LocalHolders implements LockReleaser<LocalClaim> {
     const details = { lateMs: runtime.timers.lateMs, unconfirmedMs: lock.claim.lease.unconfirmedMs };
     const description =
       reason === 'lease-expired' ? describeLeaseExpiry(details, runtime.backend.leaseOption) : undefined;
-    lock.markLost(new LockLostError(key, reason, description));
-    runtime.notify((observer) => observer.onLost?.({ key, operation: lock.request.operation, reason, ...details }));
+    const error = new LockLostError(key, reason, description);
+    runtime.notify((observer) => observer.onLost?.({ key, operation: lock.request.operation, error, ...details }));
+    lock.markLost(error);
     const heldMs = now - lock.acquiredAt;
     if (events.hasListeners) events.emit({ type: 'lost', heldMs, reason, ...details, ...this.getEventFields(lock) });
   }

@@ -1,4 +1,5 @@
 import { BackendTimeoutError } from '../../errors/backend-timeout.error.js';
+import { wrapBackendError } from '../../errors/lock-backend.error.js';
 import { isForcedRelease, type LossReason } from '../../errors/lock-lost.error.js';
 import { LockNotAcquiredError } from '../../errors/lock-not-acquired.error.js';
 import { isLockError, type LockError } from '../../errors/lock.error.js';
@@ -344,7 +345,7 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
   }
 
   private createBackendError(error: unknown): LockError {
-    return this.runtime.failCall(this.key, error);
+    return wrapBackendError(error, { key: this.key, backend: this.runtime.backend.name });
   }
 
   private createNotAcquiredError(
@@ -358,13 +359,9 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
   private reject(waiter: LocalWaiter, reason: unknown, isAborted = false): void {
     const { events } = this.runtime;
     const { request, waitedMs } = waiter;
-    const isRefused = isRefusal(waiter, reason, isAborted);
+    const isBusy = !isAborted && reason instanceof LockNotAcquiredError && reason.reason === 'busy';
     // `runWithReservation` may retry after a refusal, so it reports the last one itself.
-    const isReported = !isRefused || isAborted || request.reservationSequence === undefined;
-    if (isRefused && isReported) {
-      const refusal = { key: this.key, request, waitedMs, abort: isAborted ? { reason } : undefined };
-      this.runtime.notify((observer) => observer.onRefused?.(refusal));
-    }
+    const isReported = !isBusy || request.reservationSequence === undefined;
     this.backlog.delete(waiter);
     this.reassignOrRelease(waiter);
     waiter.reject(reason);
@@ -473,15 +470,6 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
   private isInHandOffWindow({ grantedAt }: LocalClaim): boolean {
     return this.runtime.clock.now() < grantedAt + HAND_OFF_WINDOW_MS;
   }
-}
-
-/**
- * Returns whether a waiter is rejected because the key is taken. This includes a waiter that is aborted in the queue,
- * because a caller may limit its wait with a signal instead of `waitMs`.
- */
-function isRefusal({ initialAhead, request }: LocalWaiter, reason: unknown, isAborted: boolean): boolean {
-  if (isAborted) return initialAhead !== undefined && !request.isLeader;
-  return reason instanceof LockNotAcquiredError && reason.reason === 'busy';
 }
 
 /** A claim can pass only between requests with the same mode and the same `leaseMs`. */

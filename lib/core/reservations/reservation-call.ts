@@ -1,5 +1,5 @@
 import { BackendTimeoutError } from '../../errors/backend-timeout.error.js';
-import { LockBackendError } from '../../errors/lock-backend.error.js';
+import { LockBackendError, wrapBackendError } from '../../errors/lock-backend.error.js';
 import { LockConfigError } from '../../errors/lock-config.error.js';
 import { isLockError } from '../../errors/lock.error.js';
 import { NotSentError } from '../../errors/not-sent.error.js';
@@ -119,7 +119,7 @@ export class ReservationCall {
           this.lastError = error;
           this.unknownOutcome ||= request.type !== 'read' && !(error instanceof NotSentError);
           failures += 1;
-          if (isLockError(error)) reject(runtime.failCall(this.key, error));
+          if (isLockError(error)) reject(wrapBackendError(error, { key: this.key, backend: runtime.backend.name }));
           else if (!this.hasEnded) {
             this.retryTimer = timers.set(clock.now() + getRetryDelayMs(runtime, failures), false, enqueue);
           }
@@ -146,6 +146,7 @@ export class ReservationCall {
           'call could not confirm its change. The backend is responding. Make fewer calls at the same time, and retry.',
       );
     }
-    return this.runtime.failCall(this.key, this.lastError ?? new BackendTimeoutError(backend.name, timeoutMs));
+    const error = this.lastError ?? new BackendTimeoutError(backend.name, timeoutMs);
+    return wrapBackendError(error, { key: this.key, backend: backend.name });
   }
 }

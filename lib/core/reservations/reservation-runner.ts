@@ -14,6 +14,7 @@ import { lockContextStorage } from '../handles/lock-context.js';
 import type { LockHandle } from '../handles/lock-handle.js';
 import { createClosedError, type Lifecycle } from '../queue/lifecycle.js';
 import type { Runtime } from '../runtime/runtime.js';
+import { TrackedCall } from '../runtime/tracked-call.js';
 import { ReservationCall } from './reservation-call.js';
 import { isTarget } from './reservation-entry.js';
 import { type ResolvedRun, type ResolvedTarget, resolveRun } from './reservation-options.js';
@@ -51,19 +52,23 @@ export class ReservationRunner {
     private readonly steps: LockSteps,
   ) {}
 
-  async run<T>(targets: ReservationTargets, options: ReservationRunOptions, body: Body<T> | undefined): Promise<T> {
-    if (typeof body !== 'function') {
-      throw new LockConfigError('runWithReservation(reservation, options, body): body must be a function');
+  run<T>(targets: ReservationTargets, options: ReservationRunOptions, body: Body<T> | undefined): Promise<T> {
+    try {
+      if (typeof body !== 'function') {
+        throw new LockConfigError('runWithReservation(reservation, options, body): body must be a function');
+      }
+      const run = resolveRun(targets, options);
+      const request = this.steps.resolveOptions(run.runOptions);
+      const keys = [...run.otherKeys, ...run.targets.map(({ key }) => key)].toSorted();
+      this.assertCanNest(keys, request);
+      return this.steps.acquireAndRun(keys, request, body, async () => {
+        const lock = await this.acquire(run, request);
+        reservedLocks.add(lock);
+        return lock;
+      });
+    } catch (error) {
+      return Promise.reject(TrackedCall.withoutRequest(this.runtime, options).reject(error));
     }
-    const run = resolveRun(targets, options);
-    const request = this.steps.resolveOptions(run.runOptions);
-    const keys = [...run.otherKeys, ...run.targets.map(({ key }) => key)].toSorted();
-    this.assertCanNest(keys, request);
-    return this.steps.acquireAndRun(keys, request, body, async () => {
-      const lock = await this.acquire(run, request);
-      reservedLocks.add(lock);
-      return lock;
-    });
   }
 
   private assertCanNest(keys: readonly string[], { transaction }: LockRequest): void {
@@ -120,7 +125,6 @@ export class ReservationRunner {
       if (!sequences.has(key)) throw error.withWaitedMs(clock.now() - startedAt);
       await assertStillReserved(error);
       const waitedMs = clock.now() - startedAt;
-      runtime.notify((observer) => observer.onRefused?.({ key, request, waitedMs }));
       const refusal = new LockNotAcquiredError(key, { waitedMs, ahead, advice: BUSY_ADVICE });
       this.emitFailure(key, refusal, request, startedAt);
       throw refusal;

@@ -1,6 +1,4 @@
 import { AsyncResource } from 'node:async_hooks';
-import { wrapBackendError } from '../../errors/lock-backend.error.js';
-import type { LockError } from '../../errors/lock.error.js';
 import type { Clock, Random } from '../../utils/clock.js';
 import { ResponseTimeouts } from '../../utils/response-timeouts.js';
 import { Semaphore } from '../../utils/semaphore.js';
@@ -96,11 +94,5 @@ export class Runtime {
   /** Calls `notify` with each observer. */
   notify(notify: (observer: LockObserver) => void): void {
     for (const observer of this.observers) notify(observer);
-  }
-
-  /** Reports a call that fails because of this error of the backend, and returns the error for the caller. */
-  failCall(key: string, error: unknown): LockError {
-    this.notify((observer) => observer.onFailed?.(error));
-    return wrapBackendError(error, { key, backend: this.backend.name });
   }
 }

@@ -14,6 +14,8 @@ export interface StatusOutput {
   readonly headline: string;
   /** The most urgent first. */
   readonly findings: readonly FindingOutput[];
+  /** The worst first. */
+  readonly operations: readonly OperationOutput[];
   readonly gaps: readonly GapOutput[];
   /** Present only if the backend did not respond, as in the output of any command that fails. */
   readonly error?: { readonly code: string; readonly message: string } | undefined;
@@ -70,10 +72,23 @@ export interface FindingOutput {
   readonly since: string;
   readonly sentence: string;
   readonly remedy: string;
-  /** The keys of the affected locks. */
+  /** The keys of the affected locks, or a few examples of them. */
   readonly keys: readonly string[];
   /** The key of the affected job. */
   readonly job: string | null;
+  /** The operation whose calls fail. */
+  readonly operation: string | null;
+}
+
+/** The number of calls of one operation in the last five minutes, by outcome. See `Outcome`. */
+export interface OperationOutput {
+  readonly operation: string;
+  readonly severity: Severity | null;
+  readonly ran: number;
+  readonly busy: number;
+  readonly timedOut: number;
+  readonly lost: number;
+  readonly failed: number;
 }
 
 /** Something that the command could not examine. See `Gap`. */

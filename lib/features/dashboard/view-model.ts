@@ -5,6 +5,7 @@ import {
   buildFigures,
   buildJobRows,
   buildKeyRows,
+  buildOperationRows,
   buildProcessRows,
   buildQueueView,
   compareKeyRows,
@@ -38,6 +39,7 @@ export function buildViewModel(
     findings: verdict.findings.slice(0, MAX_FINDINGS),
     services: scanners.map(({ name }) => name),
     figures: buildFigures(scanners),
+    operations: buildOperationRows(scanners),
     processes: scanners.flatMap(buildProcessRows),
     now: Date.now(),
     keys: {

@@ -1,5 +1,6 @@
 import { AsyncResource } from 'node:async_hooks';
 import { LockConfigError } from '../../errors/lock-config.error.js';
+import { failCurrentCall } from './fail-current-call.js';
 import { getTransactionContexts, runAfterCommit, runOutsideTransactions } from './transaction-context.js';
 
 /**
@@ -24,9 +25,11 @@ import { getTransactionContexts, runAfterCommit, runOutsideTransactions } from '
 export function afterCommit(callback: () => unknown): void {
   if (typeof callback !== 'function') throw new LockConfigError('afterCommit(callback): callback must be a function');
   if (getTransactionContexts().some((context) => context.kind === 'application' && context.isOpen())) {
-    throw new LockConfigError(
-      'afterCommit() was called in a transaction that the application or its ORM has opened, whose commit it ' +
-        'cannot see. Open the transaction with transaction: true, or call the callback after the transaction.',
+    throw failCurrentCall(
+      new LockConfigError(
+        'afterCommit() was called in a transaction that the application or its ORM has opened, whose commit it ' +
+          'cannot see. Open the transaction with transaction: true, or call the callback after the transaction.',
+      ),
     );
   }
   void runAfterCommit(AsyncResource.bind(() => runOutsideTransactions(async () => callback())));

@@ -3,6 +3,7 @@ import { INTERNALS } from '../../core/api/internals.js';
 import type { Lock } from '../../core/api/lock.interface.js';
 import { LockConfigError } from '../../errors/lock-config.error.js';
 import { LockLostError } from '../../errors/lock-lost.error.js';
+import { isLockError } from '../../errors/lock.error.js';
 import { quote } from '../../errors/messages.js';
 import { isName, type OptionRules, validateOptions } from '../../utils/validate-options.js';
 import { isDatabaseError } from './database-errors.js';
@@ -64,11 +65,16 @@ export const FENCE_OPTION_RULES: OptionRules<FenceOptions> = {
  * no primary key. The message contains the statement that creates it.
  */
 export async function fence(lock: Lock, query: FenceQuery, options: FenceOptions = {}): Promise<void> {
-  validateOptions(options, FENCE_OPTION_RULES, 'fence()');
-  const fence = new Fence(lock, query, options);
-  await fence.raiseExclusive();
-  await fence.raiseShared();
-  await fence.checkSharedTokensAndLockRows();
+  try {
+    validateOptions(options, FENCE_OPTION_RULES, 'fence()');
+    const fence = new Fence(lock, query, options);
+    await fence.raiseExclusive();
+    await fence.raiseShared();
+    await fence.checkSharedTokensAndLockRows();
+  } catch (error) {
+    if (isLockError(error)) lock[INTERNALS].recordFailure(error);
+    throw error;
+  }
 }
 
 /**

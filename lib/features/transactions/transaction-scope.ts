@@ -6,6 +6,7 @@ import { waitWithTimeout } from '../../utils/wait-with-timeout.js';
 import type { ConnectionSlot } from './connection-budget.js';
 import { isDatabaseError } from './database-errors.js';
 import { Deferred } from './deferred.js';
+import { failCurrentCall } from './fail-current-call.js';
 import type { SqlDialect } from './fence.sql.js';
 import { checkIsolationLevel, checkStatement, REFUSALS } from './refusals.js';
 import {
@@ -314,7 +315,7 @@ export class TransactionScope<Handle> implements LockedTransaction {
 
   /** Aborts the outermost transaction, so that the call fails even if its method catches the returned error. */
   refuse(reason: string): LockConfigError {
-    const error = this.createError(reason);
+    const error = failCurrentCall(this.createError(reason));
     this.root.abort(error);
     return error;
   }
@@ -335,7 +336,8 @@ export class TransactionScope<Handle> implements LockedTransaction {
   }
 
   suspend<T>(callback: () => T): T {
-    if (this.root.canAbort && this.settings.dialect === 'sqlite') throw this.createError(REFUSALS.noConnection);
+    if (this.root.canAbort && this.settings.dialect === 'sqlite')
+      throw failCurrentCall(this.createError(REFUSALS.noConnection));
     // If the router sees no queries, the whole callback counts as one.
     return this.settings.isHooked
       ? callback()
@@ -349,7 +351,7 @@ export class TransactionScope<Handle> implements LockedTransaction {
     const { slot } = this.settings;
     if (slot === undefined || !this.root.canAbort) return query();
     const refusal = slot.borrow();
-    if (refusal !== undefined) return onRefused(this.createError(refusal));
+    if (refusal !== undefined) return onRefused(failCurrentCall(this.createError(refusal)));
     let result: T | undefined;
     try {
       return (result = query());

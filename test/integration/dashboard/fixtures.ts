@@ -3,6 +3,7 @@ import type {
   Figure,
   JobRow,
   KeyRow,
+  OperationRow,
   ProcessRow,
   QueueView,
   RunView,
@@ -23,13 +24,14 @@ const OUTCOMES: Readonly<Record<string, RunView['outcome']>> = {
   r: 'running',
 };
 
-function createFigure(points: string, kind: 'current' | 'count'): Figure {
+function createFigure(points: string): Figure {
   const numbers = points.split(' ').map(Number);
   const padded = [...Array.from({ length: 30 - numbers.length }, () => 0), ...numbers];
-  return {
-    points: padded,
-    value: kind === 'count' ? numbers.reduce((sum, point) => sum + point) : (numbers.at(-1) ?? 0),
-  };
+  return { points: padded, value: numbers.reduce((sum, point) => sum + point) };
+}
+
+function createOperation(operation: string, totals: Partial<OperationRow['totals']>): OperationRow {
+  return { service, operation, totals: { ran: 0, busy: 0, timedOut: 0, lost: 0, failed: 0, ...totals } };
 }
 
 function createKey(
@@ -78,8 +80,6 @@ function createProcess(name: string, ageMs: number, latencyMs: number): ProcessR
     ageMs,
     latencyMs,
     pauses,
-    lossCount: 0,
-    losses: [],
     state: 'working',
   };
 }
@@ -103,12 +103,13 @@ export const CALM: ViewModel = {
   now: NOW,
   services: [service],
   figures: {
-    held: createFigure('4 5 5 6 5 7 8 7 6 6 7 9 8 8 6 5 6 7 7 6 5 5 6 7 6 5 4 5 5 4', 'current'),
-    waiting: createFigure('0 0 1 1 0 1 2 1 0 0 1 3 2 1 0 0 0 1 1 0 0 0 1 2 1 0 0 0 1 1', 'current'),
-    refused: createFigure('0', 'count'),
-    failed: createFigure('0', 'count'),
-    lost: createFigure('0', 'count'),
+    ran: createFigure('41 45 52 46 45 57 58 47 46 56 47 59 58 48 46 45 56 47 57 46 45 55 46 47 56 45 44 45 55 44'),
+    busy: createFigure('0 0 1 1 0 1 2 1 0 0 1 3 2 1 0 0 0 1 1 0 0 0 1 2 1 0 0 0 1 1'),
+    timedOut: createFigure('0'),
+    lost: createFigure('0'),
+    failed: createFigure('0'),
   },
+  operations: [createOperation('Stock.reserve', { ran: 872, busy: 21 }), createOperation('Orders.pay', { ran: 612 })],
   keys: { matching: 4, isTruncated: false, rows: calmKeys },
   jobs: {
     total: 3,
@@ -157,13 +158,8 @@ export const TROUBLED: ViewModel = {
       job: 'Invoices.export',
     },
   ],
-  figures: {
-    held: createFigure('4 5 5 6 5 7 8 7 6 6 7 9 8 8 6 5 6 7 8 8 7 7 8 9 8 7 6 7 7 6', 'current'),
-    waiting: createFigure('0 0 1 1 0 1 1 0 0 0 1 1 0 1 0 0 0 1 2 3 3 4 5 4 5 6 5 4 5 4', 'current'),
-    refused: createFigure('4 11 17 21 20 25 28 24 27 31 29 28 26', 'count'),
-    failed: createFigure('0', 'count'),
-    lost: createFigure('0', 'count'),
-  },
+  figures: { ...CALM.figures, timedOut: createFigure('4 11 17 21 20 25 28 24 27 31 29 28 26') },
+  operations: [{ ...createOperation('Orders.cancel', { timedOut: 291 }), severity: 'warning' }, ...CALM.operations],
   keys: {
     matching: 6,
     isTruncated: false,

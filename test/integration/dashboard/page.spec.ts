@@ -137,19 +137,44 @@ describe('the page', () => {
     await close();
   });
 
-  it.concurrent('says that a backend does not answer, and then what has become of the locks', async () => {
+  it.concurrent('says that a backend does not answer, dims the old data, and then shows the locks again', async () => {
     const backend = new HangingBackend();
     const { app, url } = await startApp({
-      imports: [LockModule.forRoot({ backend }), LockDashboardModule.forRoot({ insecure: true })],
+      imports: [LockModule.forRoot({ backend, leaseMs: 600_000 }), LockDashboardModule.forRoot({ insecure: true })],
     });
     await app.get(LockService).acquire('order:1');
-    const { page, consoleProblems, close } = await browser.open(`${url}/locks`);
-    await page.getByText('Nothing is wrong. 1 key locked.').waitFor();
+    const { page, consoleProblems, close } = await browser.open(`${url}/locks#order:1`);
+    await page.locator('#keys').getByRole('button', { name: 'Free the key…' }).waitFor();
     backend.hang();
     await page.getByText('Memory does not answer: no response within 2000 ms.').waitFor();
+    expect(await page.getByRole('button').count()).toBe(0);
+    expect(await page.locator('tbody tr:not(.stale), .figure:not(.stale)').count()).toBe(0);
+    expect(await page.locator('#keys .stale').textContent()).toMatch(/as of \d+ s ago/);
+    for (const colorScheme of ['light', 'dark'] as const) {
+      await page.emulateMedia({ colorScheme });
+      await expectAccessible(page);
+    }
     backend.resume();
     await page.getByText('Nothing is wrong. 1 key locked.').waitFor();
+    expect(await page.locator('.stale').count()).toBe(0);
     expect(consoleProblems).toEqual([]);
+    await close();
+  });
+
+  it.concurrent('shows the method that times out on many keys on the first screen of a phone', async () => {
+    const { app, url } = await startApp({
+      imports: [LockModule.forRoot({ drainMs: 100 }), LockDashboardModule.forRoot({ insecure: true })],
+    });
+    const locks = app.get(LockService);
+    const pay = (id: number): Promise<unknown> =>
+      locks.run(`order:${id}`, { operation: 'Orders.pay' }, () =>
+        locks.run(`order:${id}`, { operation: 'Orders.pay', waitMs: 1, reentrant: 'wait' }, () => 0).catch(() => 0),
+      );
+    await Promise.all(Array.from({ length: 85 }, (_, id) => pay(id)));
+    const { page, close } = await browser.open(`${url}/locks`, { viewport: { width: 390, height: 660 } });
+    await page.getByText('85 of 170 calls of Orders.pay (50 %) timed out').waitFor();
+    const box = await page.locator('.finding').boundingBox();
+    expect(box!.y + box!.height).toBeLessThan(660);
     await close();
   });
 
@@ -229,14 +254,15 @@ describe('the page', () => {
   it.concurrent('shows figures, findings with their severity and start, and one row for each job', async () => {
     const { page, close } = await show(() => TROUBLED);
     expect(await page.title()).toBe('(2) Locks');
-    expect(await page.locator('#figures .value').allTextContents()).toEqual(['6', '4', '291', '0', '0']);
+    expect(await page.locator('#figures .value').allTextContents()).toEqual(['1,484', '21', '291', '0', '0']);
     expect(
-      await page.getByRole('img', { name: 'Refused: 291 calls in five minutes, at most 31 in 10 s' }).count(),
+      await page.getByRole('img', { name: 'Timed out: 291 calls in five minutes, at most 31 in 10 s' }).count(),
     ).toBe(1);
     const finding = page.locator('.finding').first();
     expect(await finding.innerText()).toMatch(/^WARNING\s+since 03:10 \(2 min\)/);
     expect(await finding.locator('strong code').allTextContents()).toEqual(['Orders.ship', 'order:4711']);
     expect(await page.locator('body').textContent()).not.toContain('`');
+    expect(await page.locator('#operations tbody tr').first().textContent()).toBe('Orders.cancel291');
     const jobs = page.locator('#jobs tbody tr');
     expect(await jobs.count()).toBe(3);
     expect(await jobs.first().textContent()).toMatch(/Invoices\.export.+in 48 min.*failed.+ECONNREFUSED/);

@@ -1,5 +1,6 @@
 // One replica of a shop with the lock dashboard. The parent makes incidents in it.
 import 'reflect-metadata';
+import { randomInt } from 'node:crypto';
 import { once } from 'node:events';
 import type { Server } from 'node:http';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -50,7 +51,9 @@ export type Command =
 
 export interface Workload {
   readonly key: string;
-  readonly options: Pick<RunOptions, 'maxHoldMs' | 'mode' | 'waitMs'>;
+  readonly options: Pick<RunOptions, 'maxHoldMs' | 'mode' | 'operation' | 'waitMs'>;
+  /** The `#` in the key is drawn for each call from this many numbers. Without it, each call has a new number. */
+  readonly keyCount?: number;
   readonly holdMs: number;
   readonly intervalMs: number;
 }
@@ -136,11 +139,12 @@ async function endOrders(): Promise<void> {
   await app.get(JobScheduler).remove('poll');
 }
 
-function work({ holdMs, intervalMs, key, options }: Workload): void {
+function work({ holdMs, intervalMs, key, keyCount, options }: Workload): void {
   let count = 0;
+  const drawId = (): string => (keyCount === undefined ? `${process.pid}:${(count += 1)}` : `${randomInt(keyCount)}`);
   const call = (): void =>
     void locks
-      .run(key.replace('#', `${process.pid}:${(count += 1)}`), options, () => sleep(holdMs))
+      .run(key.replace('#', drawId()), options, () => sleep(holdMs))
       .then(
         () => console.log('served'),
         () => console.log('failed'),

@@ -28,19 +28,18 @@ const JOB_RECORD = {
   recent: [],
 };
 const REPORT = {
-  format: 1,
+  format: 2,
   state: 'working',
   leaderFailures: [],
   version: '1.0.0',
   process: PARSED_OTHER_PROCESS,
   waiting: [],
   holding: [{ key: 'order:1', heldMs: 3_000, hasBody: false, isLeader: false }],
-  refusals: [],
-  omitted: { waiting: 0, holding: 0, refusals: 0 },
+  operations: [],
+  examples: [],
+  omitted: { waiting: 0, holding: 0 },
   activeMs: 0,
-  activity: { newestAgoMs: 0, held: [1], waiting: [], refused: [], lost: [] },
-  losses: [],
-  lossCount: 0,
+  bucketAgeMs: 0,
   pauses: { count: 0, longestMs: 0 },
 };
 
@@ -145,20 +144,12 @@ it('writes the report of a process', async () => {
   const report = await until('the process has written a report', async () => {
     for await (const { value } of backend.records.list('report/')) return JSON.parse(value);
   });
-  const counts = expect.any(Array);
   expect(report).toMatchObject({
     ...REPORT,
     holding: [{ key: 'order:1', heldMs: expect.any(Number), hasBody: false, isLeader: false }],
     version: expect.stringMatching(/^1\./),
     process: { application: 'shop', host: hostname(), pid: process.pid },
-    activity: {
-      newestAgoMs: expect.any(Number),
-      held: counts,
-      waiting: counts,
-      refused: counts,
-      failed: counts,
-      lost: counts,
-    },
+    bucketAgeMs: expect.any(Number),
     writtenAt: expect.any(Number),
   });
   await lock.release();
@@ -189,11 +180,14 @@ it('writes the waiters, refusals and losses in the report of a process', async (
   expect(report.waiting).toEqual([
     { key: 'order:2', operation, waitingMs: 2_000, waiterCount: 1, heldKeys: ['order:1'], isLeaderCandidate: false },
   ]);
-  expect(report.refusals).toEqual([{ key: 'order:2', operation, count: 1, firstAgoMs: ms, lastAgoMs: ms }]);
-  expect(report.losses).toEqual([
-    { key: 'order:3', operation, reason: 'lease-expired', lateMs: ms, unconfirmedMs: ms, agoMs: ms },
+  const reason = 'lease-expired';
+  expect(report.operations).toEqual([
+    { name: operation, counts: { busy: [1], lost: [1] }, failures: [{ outcome: 'lost', reason, agoMs: ms }] },
   ]);
-  expect(report.lossCount).toBe(1);
+  expect(report.examples).toEqual([
+    { operation, outcome: 'lost', reason, key: 'order:3', count: 1, firstAgoMs: ms, lastAgoMs: ms },
+    { operation, outcome: 'busy', key: 'order:2', count: 1, firstAgoMs: ms, lastAgoMs: ms },
+  ]);
   await locks.forceRelease('order:2', { claim: 'other' });
   await until('the waiter has run', () => waiting.state !== 'pending');
 });
@@ -202,9 +196,10 @@ it('reads the report of a process, also with a field of a later version', async 
   const report = {
     ...REPORT,
     waiting: [{ key: 'order:2', waitingMs: 2_000, waiterCount: 1, heldKeys: ['order:1'], isLeaderCandidate: false }],
-    refusals: [{ key: 'order:2', count: 3, firstAgoMs: 2_000, lastAgoMs: 1_000 }],
-    losses: [{ key: 'order:3', reason: 'lease-expired', lateMs: 0, unconfirmedMs: 1_000, agoMs: 3_000 }],
-    lossCount: 1,
+    operations: [{ name: 'A.b', counts: { timedOut: [3] }, failures: [{ outcome: 'timedOut', agoMs: 1_000 }] }],
+    examples: [
+      { operation: 'A.b', outcome: 'timedOut', key: 'order:2', count: 3, firstAgoMs: 2_000, lastAgoMs: 1_000 },
+    ],
   };
   await plant('report/other', { ...report, later: true });
   expect(await readReports(backend.records)).toMatchObject([{ ...report, id: 'other' }]);

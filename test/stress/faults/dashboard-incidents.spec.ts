@@ -149,7 +149,7 @@ describe('the page of one of three replicas, and the command status', () => {
 
   incident('names a key on which calls time out, although each hold is short', async ({ replicas, says }) => {
     replicas[1]!.execute({ type: 'work', key: 'room:4', options: { waitMs: 1_000 }, holdMs: 500, intervalMs: 100 });
-    await says('timed out waiting for room:4');
+    await says('timed out within five minutes', 'such as room:4');
   });
 
   const otherPrefix = async ({ replicas, says, server }: Shop): Promise<void> => {
@@ -215,7 +215,7 @@ describe('the page of one of three replicas, and the command status', () => {
     await getKeyRow(page, 'cart:1').getByText('reserved').waitFor();
     await page
       .locator('#figures')
-      .getByRole('img', { name: /^Refused: [1-9]/ })
+      .getByRole('img', { name: /^Busy: [1-9]/ })
       .waitFor();
     expect(await status()).toMatchObject({ exitCode: 0, state: 'ok', findings: [], gaps: [] });
     // The other keys have been held for long enough to have a button.

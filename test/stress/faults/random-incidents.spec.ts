@@ -41,7 +41,7 @@ interface Member {
 /** The part of a verdict that the page and the output of `status` have in common. */
 interface Summary {
   readonly state: Verdict['state'];
-  readonly findings: readonly Pick<Finding, 'kind' | 'severity' | 'sentence'>[];
+  readonly findings: readonly Pick<Finding, 'kind' | 'severity' | 'sentence' | 'remedy'>[];
   readonly gaps: readonly object[];
 }
 
@@ -166,6 +166,12 @@ it.concurrent.each([
       console.log(`${name}: ${shop.looks.length} looks, ${required.length} of them while calls failed`, rows);
       expect(required.length).toBeGreaterThan(10);
       expect(required.filter(({ state }) => state === 'ok')).toEqual([]);
+      // The number of findings does not grow with that of the keys.
+      const findings = shop.looks.map((look) => look.findings ?? []);
+      expect(
+        findings.filter((each) => each.filter(({ sentence }) => sentence.includes('`invoice:')).length > 2),
+      ).toEqual([]);
+      expect(findings.flat().filter(({ remedy }) => remedy.includes('limit'))).toEqual([]);
     } finally {
       await shop.stop();
       await store.server.stop();
@@ -205,6 +211,15 @@ async function runHealthyWorkloads(shop: Shop, random: SeededRandom): Promise<vo
       waitMs: 0,
       holdMs: drawMs(6),
       pauseMs: 1_000,
+    });
+    const options = { ...patient, operation: 'Carts.update' };
+    replica.execute({
+      type: 'work',
+      key: 'cart:#',
+      keyCount: 20 + random.below(200),
+      options,
+      holdMs: 200,
+      intervalMs: 250,
     });
     replica.execute({ type: 'poll', runMs });
   }
@@ -293,9 +308,29 @@ function createFaults({ pause, refusals }: Store, shop: Shop, random: SeededRand
       start: (member) =>
         overload(member, { key: 'sale', options: { waitMs: 500 + random.below(8_000) }, holdMs: 1_000 }),
     },
+    'slow provider behind many keys': {
+      kinds: ['timeouts'],
+      start(member) {
+        const [keyCount, options] = [
+          10 + random.below(10),
+          { operation: 'Orders.pay', waitMs: 500 + random.below(2_000) },
+        ];
+        return overload(member, { key: 'invoice:#', keyCount, options, holdMs: 7_000 + random.below(5_000) });
+      },
+    },
+    'invalid key': {
+      kinds: ['failed-calls'],
+      start: (member) =>
+        overload(member, { key: 'nestjs-locked:#', keyCount: 1_000, options: { operation: 'Carts.add' }, holdMs: 0 }),
+    },
     'work that outlasts maxHoldMs': {
       kinds: ['lost-locks'],
-      start: (member) => overload(member, { key: 'payment:#', options: { maxHoldMs: 1_000 }, holdMs: 2_000 }),
+      start: (member) =>
+        overload(member, {
+          key: 'payment:#',
+          options: { operation: 'Payments.send', maxHoldMs: 1_000 },
+          holdMs: 2_000,
+        }),
     },
   };
 }

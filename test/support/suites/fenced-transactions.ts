@@ -6,7 +6,8 @@ import { type Lock, LockConfigError, LockLostError, LockManager, type RunOptions
 import { fence, FencedTransactions, fenceTableSql, type FencedTransactionsOptions } from 'nestjs-locked/transactions';
 import { MemoryBackend } from '../../../lib/backends/memory/index.js';
 import { INTERNALS } from '../../../lib/core/api/internals.js';
-import { CallHistory } from '../../../lib/features/diagnostics/reports/call-history.js';
+import { CallCounter } from '../../../lib/features/diagnostics/reports/call-counter.js';
+import { type Outcome, sum } from '../../../lib/features/diagnostics/reports/operation-report.js';
 import { systemClock } from '../../../lib/utils/clock.js';
 import { readBalance, createAccount, createTransactions } from '../../../sample/07-transactions/break-the-lock.js';
 import { BrokenBackend } from '../../../sample/07-transactions/broken.backend.js';
@@ -106,7 +107,7 @@ export function testFencedTransactions(start: StartServer): void {
 
   it('counts as one failed call if it is refused although its lock is held', async () => {
     const locks = working();
-    const history = recordHistory(locks);
+    const count = countCalls(locks);
     await locks.run('foreign', inTransaction, () => undefined);
     // The token of another namespace that uses the same table.
     await database.query("UPDATE nestjs_locked_fences SET token = 9000000000000000000 WHERE lock_key = 'foreign'");
@@ -123,22 +124,27 @@ export function testFencedTransactions(start: StartServer): void {
       () => locks.run('foreign', () => locks.run('foreign', { reentrant: true }, runOwnTransaction)),
       () => locks.run('foreign', () => locks.run('foreign', { ...inTransaction, reentrant: true }, () => undefined)),
     ];
-    const counts: (number | undefined)[] = [];
+    const counts: number[] = [];
     for (const call of calls) {
       await expect(call()).rejects.toMatchObject({ reason: 'fenced' });
       // An error of the application does not count.
       await expect(locks.run('other', inTransaction, () => Promise.reject(new Error('own')))).rejects.toThrow('own');
-      counts.push(history.failedCalls?.count);
+      counts.push(count('failed'));
     }
     expect(counts).toEqual([1, 2, 3, 4, 5, 6]);
+    // The call also counts if its code catches the error.
+    await locks.run('foreign', (lock) => runOwnTransaction(lock).catch(() => undefined));
+    const acquired = await locks.acquire('foreign');
+    await runOwnTransaction(acquired).catch(() => acquired.release());
+    expect(count('failed')).toBe(8);
 
     // Only the release shows that this lock was taken away. It counts as a loss alone.
     const forgetful = new BrokenBackend();
     forgetful.claim = () => ({ ...broken.claim(), withdraw: () => false });
     const unaware = new LockManager({ backend: forgetful });
-    const unawareHistory = recordHistory(unaware);
+    const countUnaware = countCalls(unaware);
     await expect(unaware.run('foreign', runOwnTransaction)).rejects.toMatchObject({ reason: 'fenced' });
-    expect(unawareHistory).toMatchObject({ failedCalls: undefined, losses: [{ reason: 'not-found' }] });
+    expect([countUnaware('failed'), countUnaware('lost')]).toEqual([0, 1]);
     await unaware.close();
     await locks.close();
   });
@@ -431,8 +437,9 @@ export function testFencedTransactions(start: StartServer): void {
   });
 }
 
-function recordHistory({ [INTERNALS]: internals }: LockManager): CallHistory {
-  const history = new CallHistory(internals.taskRuntime.clock);
-  internals.addObserver(history);
-  return history;
+/** Returns a function that tells how many calls of the lock manager have had an outcome from now on. */
+function countCalls({ [INTERNALS]: internals }: LockManager): (outcome: Outcome) => number {
+  const counter = new CallCounter(internals.taskRuntime.clock);
+  internals.addObserver(counter);
+  return (outcome) => sum(counter.toReport().operations.map(({ counts }) => sum(counts[outcome])));
 }

@@ -1,11 +1,12 @@
-import { formatCount } from '../../diagnostics/survey/format.js';
-import type { Finding } from '../../diagnostics/survey/survey.interface.js';
-import { buildFigures, buildVerdict } from '../../diagnostics/survey/views.js';
+import { type Outcome, OUTCOMES } from '../../diagnostics/reports/operation-report.js';
+import type { Finding, OperationRow } from '../../diagnostics/survey/survey.interface.js';
+import { buildOperationRows, buildVerdict } from '../../diagnostics/survey/views.js';
 import type { Command } from '../command.interface.js';
 import { ExitCode } from '../exit-code.js';
 import { formatAge, formatTime, getSeverityColor, printGaps } from '../format.js';
 import type { FindingOutput, StatusOutput } from '../json-output.interface.js';
 import { toGapOutput, toIsoTime } from '../json-output.js';
+import type { Output } from '../output.js';
 import { surveyBackend } from '../read-backend.js';
 
 const STATES = {
@@ -15,6 +16,14 @@ const STATES = {
   ok: { exitCode: ExitCode.ok, color: 'green' },
 } as const;
 
+const HEADINGS: Record<Outcome, string> = {
+  ran: 'RAN',
+  busy: 'BUSY',
+  timedOut: 'TIMED OUT',
+  lost: 'LOST',
+  failed: 'FAILED',
+};
+
 export const statusCommand: Command<StatusOutput> = {
   name: 'status',
   summary: 'Say what is wrong, as the dashboard does',
@@ -23,7 +32,8 @@ export const statusCommand: Command<StatusOutput> = {
   async run(context) {
     const { scanner, error } = await surveyBackend(context, { needsVerdict: true });
     const verdict = buildVerdict([scanner]);
-    const figures = buildFigures([scanner]);
+    // Without an answer from the backend, the counts would be old, or zeros that nobody has measured.
+    const operations = error === undefined ? buildOperationRows([scanner]) : [];
     const { exitCode, color } = STATES[verdict.state];
     return {
       exitCode: error === undefined ? exitCode : ExitCode.unreachable,
@@ -31,20 +41,16 @@ export const statusCommand: Command<StatusOutput> = {
         state: verdict.state,
         headline: verdict.headline,
         findings: verdict.findings.map(toFindingOutput),
+        operations: operations.map(({ operation, severity, totals }) => ({
+          operation,
+          severity: severity ?? null,
+          ...totals,
+        })),
         gaps: verdict.gaps.map(toGapOutput),
         error: error && { code: error.code, message: error.message },
       },
       print(output) {
-        const { held, waiting, refused, failed, lost } = figures;
         output.printLine(verdict.headline, color);
-        // Without an answer from the backend, the figures would be zeros that nobody has measured.
-        if (error === undefined) {
-          output.printLine(
-            `Now: ${formatCount(held.value, 'key')} held, ${formatCount(waiting.value, 'caller')} waiting. ` +
-              `Last 5 minutes: ${formatCount(refused.value, 'call')} refused, ${formatCount(failed.value, 'call')} ` +
-              `failed, ${formatCount(lost.value, 'lock')} lost.`,
-          );
-        }
         for (const { severity, since, sentence, remedy } of verdict.findings) {
           const age = formatAge(Date.now() - since);
           output.printLine();
@@ -52,12 +58,46 @@ export const statusCommand: Command<StatusOutput> = {
           output.printLine(`  ${sentence}`);
           output.printLine(`  ${remedy}`);
         }
+        printOperations(output, operations);
         printGaps(output, verdict.gaps);
       },
     };
   },
 };
 
-function toFindingOutput({ id, kind, severity, since, sentence, remedy, keys, job }: Finding): FindingOutput {
-  return { id, kind, severity, since: toIsoTime(since), sentence, remedy, keys, job: job ?? null };
+function printOperations(output: Output, operations: readonly OperationRow[]): void {
+  if (operations.length === 0) return;
+  output.printLine();
+  output.printLine('Calls of the last five minutes:');
+  output.printTable(
+    ['OPERATION', ...OUTCOMES.map((outcome) => HEADINGS[outcome])],
+    operations.map(({ operation, severity, totals }) => ({
+      cells: [operation, ...OUTCOMES.map((outcome) => String(totals[outcome]))],
+      color: getSeverityColor(severity),
+    })),
+  );
+}
+
+function toFindingOutput({
+  id,
+  kind,
+  severity,
+  since,
+  sentence,
+  remedy,
+  keys,
+  job,
+  operation,
+}: Finding): FindingOutput {
+  return {
+    id,
+    kind,
+    severity,
+    since: toIsoTime(since),
+    sentence,
+    remedy,
+    keys,
+    job: job ?? null,
+    operation: operation ?? null,
+  };
 }

@@ -6,14 +6,8 @@ const MAX_LINKS = 5;
 const PLOT_WIDTH = 300;
 const PLOT_HEIGHT = 40;
 
-/** A figure with `isCount` counts events in five minutes. The others are current values. */
-const FIGURES = [
-  { name: 'held', title: 'Held', unit: 'key', isCount: false },
-  { name: 'waiting', title: 'Waiting', unit: 'caller', isCount: false },
-  { name: 'refused', title: 'Refused', unit: 'call', isCount: true },
-  { name: 'failed', title: 'Failed', unit: 'call', isCount: true },
-  { name: 'lost', title: 'Lost', unit: 'lock', isCount: true },
-];
+/** The titles of the outcomes of a call. Each has a tile, and a column in the table of operations. */
+const OUTCOMES = Object.entries({ ran: 'Ran', busy: 'Busy', timedOut: 'Timed out', lost: 'Lost', failed: 'Failed' });
 
 const CIRCLE = 'M12 2.5a9.5 9.5 0 1 0 0 19a9.5 9.5 0 0 0 0-19z';
 /** The SVG path of each state and severity. Their shapes differ, because not everyone can tell their colors apart. */
@@ -27,6 +21,8 @@ const ICONS = {
 
 /** The latest view model from the server. See `ViewModel` in survey.interface.ts for its fields. */
 let state;
+/** When the page has received `state`, by the clock of the browser. */
+let receivedAt = 0;
 /** The message about the result of the last force-release. */
 let notice = '';
 let pollTimer;
@@ -81,6 +77,7 @@ async function poll() {
     // Discard the response if the user has changed the filter or the selected key meanwhile.
     if (result === undefined || requestedView !== location.hash + prefixInput.value) return false;
     ({ pollDelayMs, state } = result);
+    receivedAt = Date.now();
     renderState();
     isRendered = true;
   } catch (error) {
@@ -97,7 +94,9 @@ function markOutdated(reason) {
   if (isAccessDenied) return;
   document.body.classList.add('outdated');
   render('connection', 'Not live');
-  const details = state === undefined ? [] : [`The page shows the locks as they were at ${formatTime(state.now)}.`];
+  const age = formatAge(Date.now() - receivedAt);
+  const details =
+    state === undefined ? [] : [`The page shows the locks as they were at ${formatTime(state.now)}, ${age} ago.`];
   renderVerdict('incomplete', `Not known: ${reason}.`, details, 0);
 }
 
@@ -136,7 +135,7 @@ function decodeLeniently(text) {
 // The sections of the page.
 
 function renderState() {
-  const { figures, findings, gaps, headline, jobs, keys, now, processes, queue } = state;
+  const { figures, findings, gaps, headline, jobs, keys, now, operations, processes, queue } = state;
   const problems = findings.filter(({ severity }) => severity !== 'notice');
   document.body.classList.remove('outdated', 'empty');
   render('connection', span('live', 'Live'), ' ', createTime(now, formatTime(now)));
@@ -144,7 +143,8 @@ function renderState() {
   // Without this line, the gaps could be taken for the problems that the headline counts.
   if (details.length > 0 && problems.length > 0) details.unshift('Some things could not be checked:');
   renderVerdict(state.state, headline, details, problems.length);
-  render('figures', ...FIGURES.map((figure) => buildFigure(figure, figures[figure.name])));
+  render('figures', ...OUTCOMES.map(([name, title]) => buildFigure(name, title, figures[name])));
+  render('operations', buildOperationsTable(operations));
   render('diagnosis', createElement('ol', {}, ...findings.map(buildFinding)));
   getElement('diagnosis').hidden = findings.length === 0;
   render('queue', ...buildQueueSection(queue));
@@ -165,14 +165,11 @@ function renderVerdict(level, headline, details, problemCount) {
   render('gaps', ...details.map((sentence) => createElement('li', {}, ...buildSentence(sentence))));
 }
 
-function buildFigure({ isCount, name, title, unit }, { points, value }) {
-  const peak = Math.max(isCount ? 0 : value, ...points);
-  const label = isCount
-    ? `${title}: ${formatCount(value, unit)} in five minutes, at most ${formatNumber(peak)} in 10 s`
-    : `${title}: ${formatCount(value, unit)} now, at most ${formatNumber(peak)} in five minutes`;
-  const peakText = peak === 0 ? '' : `max ${formatNumber(peak)}${isCount ? ' in 10 s' : ''}`;
-  // The scale starts at 0, and leaves room for the width of the line.
-  const heights = points.map((point) => (point / Math.max(1, peak)) * (PLOT_HEIGHT - 2));
+function buildFigure(name, title, { points, staleMs, value }) {
+  const peak = Math.max(...points);
+  const label = `${title}: ${formatCount(value, 'call')} in five minutes, at most ${formatNumber(peak)} in 10 s`;
+  const peakText = peak === 0 ? '' : `max ${formatNumber(peak)} in 10 s`;
+  const heights = points.map((point) => (point / Math.max(1, peak)) * PLOT_HEIGHT);
   const plot = createSvgElement(
     'svg',
     {
@@ -182,32 +179,22 @@ function buildFigure({ isCount, name, title, unit }, { points, value }) {
       viewBox: `0 0 ${PLOT_WIDTH} ${PLOT_HEIGHT}`,
       preserveAspectRatio: 'none',
     },
-    ...(isCount ? buildBars(heights) : buildLine(heights)),
+    ...buildBars(heights),
   );
   return createElement(
     'div',
-    { class: 'card figure', 'data-figure': name },
+    { class: `card figure${staleMs === undefined ? '' : ' stale'}`, 'data-figure': name },
     createElement(
       'div',
       { class: 'spread' },
       createElement('h2', {}, title),
-      span('muted', isCount ? 'last 5 min' : 'now'),
+      staleMs === undefined ? span('muted', 'last 5 min') : createAgeBadge(staleMs),
     ),
-    createElement(
-      'div',
-      { class: 'spread' },
-      span('', span('value', formatNumber(value)), ` ${unit}${value === 1 ? '' : 's'}`),
-      span('muted', peakText),
-    ),
+    span('', span('value', formatNumber(value)), value === 1 ? ' call' : ' calls'),
+    span('muted', peakText),
     plot,
     createElement('div', { class: 'spread axis', 'aria-hidden': 'true' }, span('', '5 min ago'), span('', 'now')),
   );
-}
-
-function buildLine(heights) {
-  const step = PLOT_WIDTH / (heights.length - 1);
-  const line = `M${heights.map((height, index) => `${index * step} ${PLOT_HEIGHT - 1 - height}`).join('L')}`;
-  return [createPath('area', `${line}V${PLOT_HEIGHT}H0z`), createPath('line', line)];
 }
 
 function buildBars(heights) {
@@ -246,6 +233,24 @@ function buildSentence(sentence) {
   return parts.map((part, index) => (index % 2 === 0 ? part : createElement('code', {}, part)));
 }
 
+function buildOperationsTable(rows) {
+  if (rows.length === 0) return createEmptyText('No call was reported.');
+  const buildName = ({ operation, service, severity }) =>
+    createName(
+      severity,
+      createElement('span', { class: 'key', title: escapeInvisible(operation) }, escapeInvisible(operation)),
+      formatServiceSuffix(service),
+    );
+  return createTable(rows, ({ operation, service }) => JSON.stringify([service, operation]), [
+    ['Operation', 'plain wide', buildName],
+    ...OUTCOMES.map(([name, title]) => [
+      title,
+      'number',
+      ({ totals }) => (totals[name] === 0 ? '' : formatNumber(totals[name])),
+    ]),
+  ]);
+}
+
 function buildQueueSection(queue) {
   const { key } = getSelectedKey();
   if (key === undefined) return [];
@@ -260,7 +265,8 @@ function buildQueueSection(queue) {
   );
   const status = createElement('p', { role: 'status', class: 'notice' }, notice);
   if (queue === undefined || queue.claims.length === 0) return [head, status];
-  const table = createTable(queue.claims, ({ claim }) => claim, [
+  const claims = queue.claims.map((caller) => ({ ...caller, staleMs: queue.staleMs }));
+  const table = createTable(claims, ({ claim }) => claim, [
     ['State', 'plain', ({ isHolder }) => span('badge', isHolder ? 'holds' : 'waits')],
     ['Caller', 'plain wide', (caller) => span('', ...buildCaller(caller))],
     ['For', 'number', ({ durationMs }) => formatDuration(durationMs)],
@@ -272,8 +278,9 @@ function buildQueueSection(queue) {
 }
 
 /** A reservation never hangs, so it can be freed at any time, except while a run in front of it holds the key. */
-function canFree({ claims }, caller) {
-  return caller.reservation === undefined ? caller.canRelease : caller.isHolder && caller === claims[0];
+function canFree({ claims, staleMs }, caller) {
+  if (staleMs !== undefined) return false;
+  return caller.reservation === undefined ? caller.canRelease : caller.isHolder && caller.claim === claims[0].claim;
 }
 
 function formatLease({ isHolder, leaseLeftMs, reservation }) {
@@ -402,16 +409,11 @@ function buildProcessesTable(rows) {
     if (processState !== 'working') return '';
     return pauses.count === 0 ? 'runs' : `stopped for ${formatDuration(pauses.longestMs)}`;
   };
-  const buildLosses = ({ lossCount, losses: [last] }) =>
-    last === undefined
-      ? ''
-      : span('', `${formatNumber(lossCount)}, last: `, createCode(last.key.slice(0, 40)), ` (${last.reason})`);
   return createTable(rows, ({ id }) => id, [
     ['Process', 'plain wide', buildName],
     ['Report', '', ({ ageMs }) => `${formatDuration(ageMs)} ago`],
     ['Backend answers in', '', ({ latencyMs }) => formatDuration(latencyMs)],
     ['Event loop', '', formatEventLoop],
-    ['Lost locks', 'wide', buildLosses],
   ]);
 }
 
@@ -442,6 +444,7 @@ async function askToRelease({ claim, key, service }) {
   notice = '';
   if (!(await poll())) return;
   const { queue } = state;
+  if (queue?.staleMs !== undefined) return showNotice('The backend does not answer. Nothing was freed.');
   const holder = queue?.claims.find((caller) =>
     claim === undefined ? caller.canRelease : caller.isHolder && caller.claim === claim,
   );
@@ -558,13 +561,18 @@ function createTime(at, text) {
   return createElement('time', { datetime: new Date(at).toISOString(), title: formatDateTime(at) }, text);
 }
 
+function createAgeBadge(staleMs) {
+  return span('badge age', `as of ${formatAge(staleMs)} ago`);
+}
+
 function createEmptyText(text) {
   return createElement('p', { class: 'empty-text' }, text);
 }
 
 /**
  * Builds a table with one row for each item. A column is a title, the classes of its cells, and a function that builds
- * the content of a cell. The roles are explicit, because browsers drop them when a narrow screen shows rows as cards.
+ * the content of a cell. An item with `staleMs` is dimmed, and shows its age. The roles are explicit, because browsers
+ * drop them when a narrow screen shows rows as cards.
  */
 function createTable(items, getId, columns) {
   const titles = columns.map(([title, className]) =>
@@ -574,7 +582,11 @@ function createTable(items, getId, columns) {
     const cells = columns.map(([title, className, build]) =>
       createElement('td', { role: 'cell', class: className, 'data-label': title }, build(item)),
     );
-    return createElement('tr', { role: 'row', 'data-id': getId(item) }, ...cells);
+    const row = createElement('tr', { role: 'row', 'data-id': getId(item) }, ...cells);
+    if (item.staleMs === undefined) return row;
+    row.className = 'stale';
+    cells[0].append(createAgeBadge(item.staleMs));
+    return row;
   });
   return createElement(
     'table',

@@ -1,11 +1,15 @@
-import type { Loss } from '../../../core/api/lock-observer.interface.js';
 import type { ProcessInfo } from '../../../core/api/process-info.js';
 import type { RecordStore, StoredRecord } from '../../../core/contract/record-store.interface.js';
+import {
+  HISTORY_WINDOW_MS,
+  type KeyExample,
+  mergeOperations,
+  type OperationReport,
+  OTHER_OPERATIONS,
+} from './operation-report.js';
 
 /** Each lock service stores its report in the record `report/<random ID>`. */
 export const REPORT_PREFIX = 'report/';
-/** A report includes the refusals, losses and pauses that happened at most this long ago. */
-export const HISTORY_WINDOW_MS = 300_000;
 /**
  * For how long after its last write a report counts, although its record may last longer. The report of a working
  * process lasts longest, because it is the only trace of that process if it goes silent.
@@ -17,15 +21,13 @@ export const REPORT_LIFETIME_MS: Readonly<Record<ProcessState, number>> = {
 };
 /** A working process counts as silent if its report is this old. Two of its reports are missing by then. */
 export const SILENT_AFTER_MS = 7_000;
-/** The duration of one bucket of `ProcessReport.activity`. */
-export const BUCKET_MS = 10_000;
-/** The maximum number of buckets of each figure. */
-export const BUCKET_COUNT = HISTORY_WINDOW_MS / BUCKET_MS;
 
-/** The size limit of a report. It is small, because each process writes its report every three seconds. */
+/** The size limit of a report without its operations. It is small, because a report is written every three seconds. */
 const MAX_REPORT_BYTES = 5_000;
+/** The size limit of the operations. Both limits together are below the 16 KiB that every store accepts. */
+const MAX_OPERATIONS_BYTES = 10_000;
 /** Versions of the package can read each other's reports if they have the same format version. */
-const FORMAT_VERSION = 1;
+const FORMAT_VERSION = 2;
 
 /**
  * A working process writes its next report within three seconds. The other states mark a last report, after which
@@ -55,27 +57,21 @@ export interface ProcessReport {
    * leaders, and by the keys that have been in use the longest.
    */
   readonly holding: readonly HoldingCaller[];
-  /**
-   * The latest streak of each key that was refused in the last five minutes. Streaks with a recent timeout come first,
-   * and then the longest that have not ended. Otherwise, the order is by the last refusal, the latest first.
-   */
-  readonly refusals: readonly ReportedRefusal[];
+  /** The calls of the last five minutes, the worst operation first. */
+  readonly operations: readonly OperationReport[];
+  /** The time since the start of the newest bucket of the operations. */
+  readonly bucketAgeMs: number;
+  /** Some keys of the calls that have not run, the most important first. */
+  readonly examples: readonly KeyExample[];
   /** How many entries are missing from each list because of a limit. Leader candidates are not counted. */
-  readonly omitted: { readonly waiting: number; readonly holding: number; readonly refusals: number };
-  readonly activity: Activity;
+  readonly omitted: { readonly waiting: number; readonly holding: number };
   /** For how long the process had made calls without a break, up to its last one. */
   readonly activeMs: number;
-  /** The locks that the process has lost in the last five minutes, the latest first. */
-  readonly losses: readonly ReportedLoss[];
-  /** How many locks were lost in the last five minutes, apart from forced releases. */
-  readonly lossCount: number;
   /**
    * The number of long pauses of the process in the last five minutes, and the duration of the longest. A pause counts
    * if it caused the loss of a lock, or lasted at least half of the default lease duration.
    */
   readonly pauses: { readonly count: number; readonly longestMs: number; readonly lastAgoMs?: number | undefined };
-  /** The latest call of the last five minutes that the backend or a fence has failed. `activity` counts those calls. */
-  readonly lastFailure?: { readonly message: string; readonly agoMs: number } | undefined;
   /** For each key, the latest term of the last five minutes in which this process has failed as the leader. */
   readonly leaderFailures: readonly ReportedLeaderFailure[];
   /**
@@ -127,38 +123,6 @@ export interface HoldingCaller {
   readonly isLeader: boolean;
 }
 
-/**
- * A streak of calls that did not get a key because it was taken, including calls that were aborted while they waited. A
- * minute without a refusal ends the streak. Skipped runs of jobs and refused calls of `reserve` are not counted.
- */
-export interface ReportedRefusal {
-  readonly key: string;
-  /** The operation of a recently refused call. */
-  readonly operation?: string | undefined;
-  readonly count: number;
-  readonly firstAgoMs: number;
-  readonly lastAgoMs: number;
-  /** The calls among them that were willing to wait, if there are any. */
-  readonly timeouts?: { readonly count: number; readonly lastAgoMs: number };
-}
-
-/**
- * `held` and `waiting` are the last sample in a bucket. The others count the events in a bucket: calls that were
- * `refused` because the key was taken, calls that `failed` because of the backend or a fence, and `lost` locks.
- */
-export type FigureName = 'held' | 'waiting' | 'refused' | 'failed' | 'lost';
-
-/** The figures of a process in up to `BUCKET_COUNT` consecutive buckets, the oldest first. */
-export interface Activity extends Readonly<Record<FigureName, readonly number[]>> {
-  /** The time since the start of the last bucket. */
-  readonly newestAgoMs: number;
-}
-
-/** A lock that was lost `agoMs` milliseconds before the report was written. */
-export interface ReportedLoss extends Loss {
-  readonly agoMs: number;
-}
-
 /** A term as the leader that has ended with an error after `ledMs`, `agoMs` before the report was written. */
 export interface ReportedLeaderFailure {
   readonly key: string;
@@ -169,7 +133,7 @@ export interface ReportedLeaderFailure {
   readonly agoMs: number;
 }
 
-const LIST_NAMES = ['waiting', 'holding', 'refusals', 'losses', 'leaderFailures'] as const;
+const LIST_NAMES = ['waiting', 'holding', 'examples', 'leaderFailures'] as const;
 type Lists = Pick<ProcessReport, (typeof LIST_NAMES)[number]>;
 
 /**
@@ -180,31 +144,43 @@ export function serializeReport(report: ProcessReport): string {
   const lists: { [Name in keyof Lists]: Lists[Name][number][] } = {
     waiting: [],
     holding: [],
-    refusals: [],
-    losses: [],
+    examples: [],
     leaderFailures: [],
   };
-  const serialize = (): string => {
+  const serialize = (operations: readonly OperationReport[]): string => {
     const omitted = {
       waiting: report.omitted.waiting + countOrdinaryWaiters(report.waiting) - countOrdinaryWaiters(lists.waiting),
       holding: report.omitted.holding + report.holding.length - lists.holding.length,
-      refusals: report.omitted.refusals + report.refusals.length - lists.refusals.length,
     };
-    return JSON.stringify({ format: FORMAT_VERSION, ...report, ...lists, omitted });
+    return JSON.stringify({ format: FORMAT_VERSION, ...report, ...lists, omitted, operations });
   };
   const maxLength = Math.max(...LIST_NAMES.map((name) => report[name].length));
-  let bytes = Buffer.byteLength(serialize());
+  let bytes = Buffer.byteLength(serialize([]));
   // Add entries from the lists in round-robin order, so that one long list cannot use up all of the space.
   for (let index = 0; index < maxLength; index += 1) {
     for (const name of LIST_NAMES) {
       const entry = report[name][index];
-      const entryBytes = entry === undefined ? 0 : Buffer.byteLength(JSON.stringify(entry)) + 1;
+      const entryBytes = entry === undefined ? 0 : countBytes(entry) + 1;
       if (entry === undefined || bytes + entryBytes > MAX_REPORT_BYTES) continue;
       bytes += entryBytes;
       (lists[name] as unknown[]).push(entry);
     }
   }
-  return serialize();
+  return serialize(limitOperations(report.operations));
+}
+
+/** Keeps the first operations that fit into their size limit, and merges the others. */
+function limitOperations(operations: readonly OperationReport[]): readonly OperationReport[] {
+  if (countBytes(operations) <= MAX_OPERATIONS_BYTES) return operations;
+  let bytes = countBytes([mergeOperations(operations)]);
+  const kept = operations
+    .filter(({ name }) => name !== OTHER_OPERATIONS)
+    .filter((operation) => (bytes += countBytes(operation) + 1) <= MAX_OPERATIONS_BYTES);
+  return [...kept, mergeOperations(operations.filter((operation) => !kept.includes(operation)))];
+}
+
+function countBytes(value: object): number {
+  return Buffer.byteLength(JSON.stringify(value));
 }
 
 /** Counts the entries that are not leader candidates. */

@@ -1,19 +1,16 @@
 import { clearInterval, setInterval } from 'node:timers';
 import { INTERNAL_KEY_PREFIX } from '../../../core/api/keys.js';
 import type { LocalKey, LockManagerInternals } from '../../../core/api/lock-manager-internals.interface.js';
-import type { LockObserver } from '../../../core/api/lock-observer.interface.js';
+import type { LeaderFailure, LockObserver, Loss } from '../../../core/api/lock-observer.interface.js';
 import type { ProcessInfo } from '../../../core/api/process-info.js';
 import { overwriteRecord } from '../../../core/contract/overwrite-record.js';
 import { wasPaused } from '../../../errors/lock-lost.error.js';
-import { getMessageWithoutDocsLink, maskUserInfo } from '../../../errors/messages.js';
 import { VERSION } from '../../../utils/version.js';
 import { describeError } from '../../jobs/records/describe-error.js';
-import { jobOperations } from '../../jobs/records/job-operations.js';
-import { ActivityHistory } from './activity-history.js';
-import { CallHistory, type FailedCalls, type RecordedLoss } from './call-history.js';
+import { CallCounter } from './call-counter.js';
+import { HISTORY_WINDOW_MS } from './operation-report.js';
 import {
   countOrdinaryWaiters,
-  HISTORY_WINDOW_MS,
   type HoldingCaller,
   type ProcessReport,
   type ProcessSnapshot,
@@ -23,7 +20,6 @@ import {
   type WaitingCaller,
   serializeReport,
 } from './process-report.js';
-import { RefusalHistory } from './refusal-history.js';
 
 /** The time between two polls. It is short, so that a late poll shows how long the event loop was blocked. */
 export const POLL_INTERVAL_MS = 500;
@@ -42,7 +38,8 @@ export const SLOW_BACKEND_MS = 300;
  * collecting more would be wasted work.
  */
 const MAX_ENTRIES = 40;
-const MAX_MESSAGE_LENGTH = 600;
+/** The number of keys whose last failed leader is kept. */
+const MAX_LEADER_FAILURES = 10;
 
 /** The callers of a lock service at one moment. */
 interface Callers {
@@ -52,21 +49,17 @@ interface Callers {
   readonly holding: readonly HoldingCaller[];
   /** The number of all held keys. */
   readonly holdCount: number;
-  /** The number of held keys without the internal ones, and the number of waiters without the leader candidates. */
-  readonly figures: { readonly held: number; readonly waiting: number };
 }
 
 /**
  * Polls the state of a lock service twice a second, and writes a process report every three seconds while the service
- * is in use. It adds no cost to a call that succeeds.
+ * is in use.
  *
  * When the service goes idle or stops, the reporter writes a last report that says so, and then sends nothing.
  */
 export class ProcessReporter implements LockObserver {
   private interval: NodeJS.Timeout | undefined = undefined;
   private lastPollAt: number;
-  /** The most recent loss that a poll has processed. */
-  private lastSeenLoss: RecordedLoss | undefined = undefined;
   private pollsUntilReport = POLLS_PER_REPORT;
   private reportId: string | undefined = undefined;
   /** Whether the backend may have a report that calls this process working, so that its silence would be an alarm. */
@@ -74,34 +67,33 @@ export class ProcessReporter implements LockObserver {
   private hasLastWriteFailed = false;
   /** Whether the shutdown has ended the regular reports. */
   private isStopped = false;
-  /** The most recent loss at the time of the last report. */
-  private lastReportedLoss: RecordedLoss | undefined = undefined;
+  /** The value of `CallCounter.failureCount` at the time of the last report. */
+  private reportedFailureCount = 0;
   /** The version of the report's record after the last successful write. */
   private recordVersion: string | undefined = undefined;
   /** The value of `LocalState.responseCount` at the time of the last report. */
   private lastResponseCount = 0;
-  /** Whether a call has failed or was refused, or a lock was lost, since the last report. */
-  private hasNewEvents = false;
+  /** The value of `CallCounter.callCount` at the time of the last report. */
+  private lastCallCount = 0;
+  /** Whether a pause has cost a lock since the last poll. */
+  private hasLostLockInPause = false;
   /** The latest period in which the backend has responded at least once for each report. */
   private activePeriod = { since: 0, until: 0, responseCount: 0 };
-  /** The number of failed calls that the polls have counted. */
-  private failedCallCount = 0;
   /** How long the backend took to store each of the last two reports. */
   private latenciesMs: readonly number[] = [];
   private pauses: { readonly endedAt: number; readonly ms: number }[] = [];
-  private readonly refusals = new RefusalHistory();
-  private readonly history: CallHistory;
-  private readonly activity: ActivityHistory;
+  /** The last failure of each key, the latest first. */
+  private leaderFailures: readonly (LeaderFailure & { readonly at: number })[] = [];
+  private readonly calls: CallCounter;
   private writeInFlight: Promise<void> | undefined = undefined;
   private lastReportSent: Promise<void> | undefined = undefined;
 
   constructor(private readonly source: LockManagerInternals) {
     const { clock } = source.taskRuntime;
-    this.history = new CallHistory(clock);
-    source.addObserver(this.history);
+    this.calls = new CallCounter(clock);
+    source.addObserver(this.calls);
     source.addObserver(this);
     this.lastPollAt = clock.now();
-    this.activity = new ActivityHistory(this.lastPollAt);
   }
 
   /**
@@ -121,15 +113,25 @@ export class ProcessReporter implements LockObserver {
     return this;
   }
 
+  onLost(loss: Loss): void {
+    this.hasLostLockInPause ||= loss.error.reason === 'lease-expired' && wasPaused(loss);
+  }
+
+  onLeaderFailed(failure: LeaderFailure): void {
+    const others = this.leaderFailures.filter(({ key }) => key !== failure.key);
+    const at = this.source.taskRuntime.clock.now();
+    this.leaderFailures = [{ ...failure, at }, ...others].slice(0, MAX_LEADER_FAILURES);
+  }
+
   /**
-   * Ends the regular reports, and reports that the process has stopped. The shutdown waits for that write. A second
-   * call writes only if a lock was lost meanwhile.
+   * Ends the regular reports, and reports that the process has stopped. The shutdown waits for that write. A process
+   * that has not reported so far, or has already stopped, writes only if it has a new failure to tell.
    */
   onStopping(): void {
     const { taskRuntime } = this.source;
     clearInterval(this.interval);
-    this.recordActivity(this.takeNewLosses());
-    const isDue = (this.owesLastReport && !this.isStopped) || this.lastSeenLoss !== this.lastReportedLoss;
+    this.recordActivity();
+    const isDue = (this.owesLastReport && !this.isStopped) || this.calls.failureCount !== this.reportedFailureCount;
     this.isStopped = true;
     if (!isDue) return;
     const pendingWrite = taskRuntime.addPendingWrite();
@@ -147,46 +149,39 @@ export class ProcessReporter implements LockObserver {
     return { ...report, id, recordVersion: 'unsent', ageMs: 0, isAgeUnknown: false, namespace: undefined };
   }
 
-  /** Records new losses and refusals, detects a pause of the process, and updates the report if it is due. */
+  /** Detects a pause of the process, and updates the report if it is due. */
   poll(): void {
-    const newLosses = this.takeNewLosses();
-    this.recordActivity(newLosses);
+    this.recordActivity();
     const now = this.source.taskRuntime.clock.now();
     const pausedMs = now - this.lastPollAt - POLL_INTERVAL_MS;
     this.lastPollAt = now;
     this.pollsUntilReport -= 1;
-    if (
-      (pausedMs >= MIN_REPORTED_PAUSE_MS && this.isWorking) ||
-      newLosses.some((loss) => loss.reason === 'lease-expired' && wasPaused(loss))
-    ) {
+    if ((pausedMs >= MIN_REPORTED_PAUSE_MS && this.isWorking) || this.hasLostLockInPause) {
       this.pauses.push({ endedAt: now, ms: pausedMs });
       this.pollsUntilReport = 0;
+      this.hasLostLockInPause = false;
     }
     if (this.pollsUntilReport <= 0 && this.writeInFlight === undefined && !this.isStopped) this.updateReport();
   }
 
   /**
-   * Whether the service has had a lock, a response or an event since its last report. The key of a finished tick does
+   * Whether the service has had a lock, a response or a call since its last report. The key of a finished tick does
    * not count, because a job keeps it locked for minutes. Other keys that `minHoldMs` keeps locked do count:
    * without a report, a reader could not tell them from keys whose holder hangs.
    */
   private get isWorking(): boolean {
     const { localState } = this.source;
-    if (this.hasNewEvents || localState.responseCount !== this.lastResponseCount) return true;
+    if (this.calls.callCount !== this.lastCallCount || localState.responseCount !== this.lastResponseCount) return true;
     for (const { key, isIdle } of localState.listKeys())
       if (!(key.startsWith(INTERNAL_KEY_PREFIX) && isIdle)) return true;
     return false;
   }
 
-  private recordActivity(newLosses: readonly RecordedLoss[]): void {
+  private recordActivity(): void {
+    // This comes first, so that the leases that have expired during a pause count as lost.
+    this.source.localState.checkLeases();
+    this.calls.advance();
     const now = this.source.taskRuntime.clock.now();
-    const { count = 0 } = this.history.failedCalls ?? {};
-    this.activity.advanceTo(now);
-    this.activity.count('lost', newLosses.length);
-    this.activity.count('failed', count - this.failedCallCount);
-    if (count > this.failedCallCount || newLosses.length > 0) this.hasNewEvents = true;
-    this.failedCallCount = count;
-    this.recordRefusals(now);
     const { responseCount } = this.source.localState;
     const { since, until, responseCount: previousCount } = this.activePeriod;
     if (responseCount === previousCount) return;
@@ -194,35 +189,11 @@ export class ProcessReporter implements LockObserver {
     this.activePeriod = { since: continues ? since : now, until: now, responseCount };
   }
 
-  /** Returns the losses since the last call. */
-  private takeNewLosses(): readonly RecordedLoss[] {
-    this.source.localState.checkLeases();
-    const { losses } = this.history;
-    const newLosses = losses.slice(losses.findIndex((loss) => loss === this.lastSeenLoss) + 1);
-    this.lastSeenLoss = losses.at(-1);
-    return newLosses;
-  }
-
-  /** Moves the new refusals into the history, except those of jobs and of internal keys. */
-  private recordRefusals(now: number): void {
-    const batch = this.history.refusals.take();
-    if (batch === undefined) return;
-    this.hasNewEvents = true;
-    for (const [key, { operation, count }] of batch.byKey) {
-      const isSkippedJob = operation !== undefined && jobOperations.has(operation);
-      if (isSkippedJob || key.startsWith(INTERNAL_KEY_PREFIX)) batch.byKey.delete(key);
-      else this.activity.count('refused', count);
-    }
-    this.activity.count('refused', batch.overflowCount);
-    this.refusals.add(batch, now);
-  }
-
   private updateReport(): void {
     const { isWorking } = this;
     this.pollsUntilReport = POLLS_PER_REPORT;
-    this.hasNewEvents = false;
+    this.lastCallCount = this.calls.callCount;
     this.lastResponseCount = this.source.localState.responseCount;
-    this.refusals.removeExpired(this.lastPollAt);
     if (isWorking || this.owesLastReport) void this.sendReport(isWorking ? 'working' : 'idle');
   }
 
@@ -239,7 +210,7 @@ export class ProcessReporter implements LockObserver {
     const name = REPORT_PREFIX + (this.reportId ??= runtime.random.id());
     const sentAt = runtime.clock.now();
     this.owesLastReport = true;
-    this.lastReportedLoss = this.history.losses.at(-1);
+    this.reportedFailureCount = this.calls.failureCount;
     const send = async (): Promise<void> => {
       try {
         this.recordVersion = await overwriteRecord(runtime.backend.records, name, content, this.recordVersion);
@@ -270,14 +241,11 @@ export class ProcessReporter implements LockObserver {
 
   private createReport(processInfo: ProcessInfo, state: ProcessState): ProcessReport {
     const { clock } = this.source.taskRuntime;
-    const { failedCalls, leaderFailures, losses } = this.history;
     const now = clock.now();
     this.pauses = this.pauses.filter(({ endedAt }) => now - endedAt < HISTORY_WINDOW_MS);
-    const recentLosses = losses.filter(({ at }) => now - at < HISTORY_WINDOW_MS).toReversed();
-    const { waiting, holding, holdCount, figures } = this.collectCallers(now);
-    const refusals = this.refusals.list(now, MAX_ENTRIES);
+    const { bucketAgeMs, examples, operations } = this.calls.toReport();
+    const { waiting, holding, holdCount } = this.collectCallers(now, new Set(examples.map(({ key }) => key)));
     const lastPause = this.pauses.at(-1);
-    this.activity.sample(figures);
     return {
       version: VERSION,
       process: processInfo,
@@ -285,23 +253,17 @@ export class ProcessReporter implements LockObserver {
       writtenAt: Math.round(clock.wall()),
       waiting: waiting.slice(0, MAX_ENTRIES),
       holding,
-      refusals,
-      omitted: {
-        waiting: countOrdinaryWaiters(waiting.slice(MAX_ENTRIES)),
-        holding: holdCount - holding.length,
-        refusals: this.refusals.size - refusals.length,
-      },
-      activity: this.activity.toActivity(now),
+      operations,
+      bucketAgeMs,
+      examples: examples.slice(0, MAX_ENTRIES),
+      omitted: { waiting: countOrdinaryWaiters(waiting.slice(MAX_ENTRIES)), holding: holdCount - holding.length },
       activeMs: Math.round(this.activePeriod.until - this.activePeriod.since),
-      losses: recentLosses.slice(0, MAX_ENTRIES).map(({ at, ...loss }) => ({ ...loss, agoMs: Math.round(now - at) })),
-      lossCount: recentLosses.filter(({ reason }) => reason !== 'forced').length,
       pauses: {
         count: this.pauses.length,
         longestMs: Math.round(Math.max(0, ...this.pauses.map(({ ms }) => ms))),
         lastAgoMs: lastPause && Math.round(now - lastPause.endedAt),
       },
-      lastFailure: failedCalls && describeLastFailure(failedCalls, now),
-      leaderFailures: leaderFailures
+      leaderFailures: this.leaderFailures
         .filter(({ at }) => now - at < HISTORY_WINDOW_MS)
         .map(({ at, error, key, ledMs, operation }) => ({
           key,
@@ -314,21 +276,18 @@ export class ProcessReporter implements LockObserver {
     };
   }
 
-  private collectCallers(now: number): Callers {
+  private collectCallers(now: number, refusedKeys: ReadonlySet<string>): Callers {
     const waiting: WaitingCaller[] = [];
     const contended: HoldingCaller[] = [];
     const leaders: HoldingCaller[] = [];
     const others: HoldingCaller[] = [];
-    const figures = { held: 0, waiting: 0 };
     let holdCount = 0;
     for (const { key, holder, waiters } of this.source.localState.listKeys()) {
       waiting.push(...collectWaiters(key, waiters, now));
-      for (const { request } of waiters) if (!request.isLeader) figures.waiting += 1;
       if (holder === undefined) continue;
       holdCount += 1;
-      if (!key.startsWith(INTERNAL_KEY_PREFIX)) figures.held += 1;
       const { operation, hasBody, isLeader } = holder.request;
-      const list = waiters.length > 0 || this.refusals.has(key) ? contended : isLeader ? leaders : others;
+      const list = waiters.length > 0 || refusedKeys.has(key) ? contended : isLeader ? leaders : others;
       if (list !== contended && list.length === MAX_ENTRIES) continue;
       list.push({ key, operation, heldMs: Math.round(now - holder.since), hasBody, isLeader });
     }
@@ -338,7 +297,6 @@ export class ProcessReporter implements LockObserver {
       waiting: waiting.toSorted((a, b) => getPriority(b) - getPriority(a) || b.waitingMs - a.waitingMs),
       holding: [...contended.toSorted((a, b) => b.heldMs - a.heldMs), ...leaders, ...others].slice(0, MAX_ENTRIES),
       holdCount,
-      figures,
     };
   }
 }
@@ -361,12 +319,6 @@ function collectWaiters(key: string, waiters: LocalKey['waiters'], now: number):
 }
 
 /** Returns whether a report tells of something that has happened, and is worth keeping after its process has gone. */
-function hasHistory({ lastFailure, leaderFailures, losses, pauses, refusals }: ProcessReport): boolean {
-  return lastFailure !== undefined || leaderFailures.length + losses.length + pauses.count + refusals.length > 0;
-}
-
-function describeLastFailure({ lastAt, lastError }: FailedCalls, now: number): ProcessReport['lastFailure'] {
-  if (now - lastAt >= HISTORY_WINDOW_MS) return undefined;
-  const message = maskUserInfo(getMessageWithoutDocsLink(lastError)).slice(0, MAX_MESSAGE_LENGTH);
-  return { message, agoMs: Math.round(now - lastAt) };
+function hasHistory({ leaderFailures, operations, pauses }: ProcessReport): boolean {
+  return leaderFailures.length + operations.length + pauses.count > 0;
 }

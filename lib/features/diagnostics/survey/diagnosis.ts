@@ -1,9 +1,4 @@
-import {
-  detectDataLoss,
-  detectFailedCalls,
-  detectSlowBackend,
-  detectUnavailableBackend,
-} from './rules/backend.rules.js';
+import { detectDataLoss, detectSlowBackend, detectUnavailableBackend } from './rules/backend.rules.js';
 import { detectDeadlocks } from './rules/deadlock.rules.js';
 import {
   detectFutureCursors,
@@ -14,10 +9,10 @@ import {
   detectSharedJobs,
   detectUnsuccessfulRuns,
 } from './rules/job.rules.js';
-import { detectBlockedKeys } from './rules/key.rules.js';
+import { detectLongHolds } from './rules/key.rules.js';
+import { detectFailingOperations } from './rules/operation.rules.js';
 import {
   detectFailedLeaders,
-  detectLostLocks,
   detectNamespaceMismatch,
   detectPauses,
   detectSilentProcesses,
@@ -25,6 +20,7 @@ import {
 } from './rules/process.rules.js';
 import type { Problem, Rule } from './rules/rule.interface.js';
 import type { Snapshot } from './snapshot.interface.js';
+import { EVENT_ALARM_MS } from './survey.constants.js';
 import type { Finding, Severity } from './survey.interface.js';
 
 /**
@@ -37,10 +33,9 @@ const RULES: readonly Rule[] = [
   detectDeadlocks,
   detectSilentProcesses,
   detectNamespaceMismatch,
-  detectFailedCalls,
-  detectLostLocks,
   detectRepeatedSkips,
-  detectBlockedKeys,
+  detectLongHolds,
+  detectFailingOperations,
   detectPauses,
   detectSlowBackend,
   detectFailedLeaders,
@@ -53,9 +48,6 @@ const RULES: readonly Rule[] = [
   detectOverdueJobs,
 ];
 
-/** An event, such as a lost lock or the last report of a silent process, is only a notice after this time. */
-const EVENT_ALARM_MS = 240_000;
-
 const SEVERITIES: readonly (Severity | undefined)[] = ['critical', 'warning', 'notice', undefined];
 
 /** Sorts the most severe first, and whatever has no severity last. */
@@ -67,24 +59,31 @@ export function compareSeverity(
 }
 
 /**
- * Returns the problems of a lock service, most urgent first. A finding about keys is omitted if earlier findings
- * already cover all of them, unless it is about a job.
+ * Returns the problems of a lock service, most urgent first. A finding is omitted if earlier findings about keys
+ * already cover all of its keys, unless it is about a job.
  */
-export function diagnose(current: Snapshot): readonly Finding[] {
+export function diagnose(snapshot: Snapshot): readonly Finding[] {
+  // Queues and jobs that could not be read again say nothing about the present.
+  const current = snapshot.backendError === undefined ? snapshot : { ...snapshot, queues: [], jobs: [], skips: [] };
   const coveredKeys = new Set<string>();
   return RULES.flatMap((rule) => rule(current))
-    .map((problem) => createFinding(problem, current.now))
-    .toSorted(compareSeverity)
-    .filter(({ job, keys }) => {
-      const isNew = job !== undefined || keys.length === 0 || keys.some((key) => !coveredKeys.has(key));
-      for (const key of keys) coveredKeys.add(key);
-      return isNew;
+    .map(({ isExplainedByKeys = true, ...problem }) => ({
+      isExplainedByKeys,
+      finding: createFinding(problem, current.now),
+    }))
+    .toSorted((a, b) => compareSeverity(a.finding, b.finding))
+    .flatMap(({ finding, isExplainedByKeys }) => {
+      const { job, keys, operation } = finding;
+      const isCovered = job === undefined && keys.length > 0 && keys.every((key) => coveredKeys.has(key));
+      // The keys of an operation are only examples.
+      if (operation === undefined) for (const key of keys) coveredKeys.add(key);
+      return isCovered && isExplainedByKeys ? [] : finding;
     });
 }
 
 function createFinding(problem: Problem, now: number): Finding {
   const { agoMs = 0, subject, since = now - agoMs, keys = [], isHanging = false, ...rest } = problem;
-  const id = `${rest.kind}:${subject ?? rest.job ?? JSON.stringify(keys.toSorted())}`;
+  const id = `${rest.kind}:${subject ?? rest.job ?? rest.operation ?? JSON.stringify(keys.toSorted())}`;
   const severity = agoMs < EVENT_ALARM_MS ? rest.severity : 'notice';
   return { id, ...rest, severity, since: Math.round(since), keys, isHanging };
 }

@@ -1,11 +1,9 @@
-import { INTERNAL_KEY_PREFIX } from '../../../core/api/keys.js';
 import type { ProcessSnapshot } from '../reports/process-report.js';
 import type { CachedQueue } from './cached-queue.js';
 import { escapeText, formatAsCode, formatCount, formatProcessName, formatReason } from './format.js';
 import type { LockProbe } from './lock-probe.js';
 import { isInSameNamespace, isLive, isLivePeer, isSameProcess } from './report-queries.js';
 import type { Snapshot } from './snapshot.interface.js';
-import { LONG_HOLD_MS } from './survey.constants.js';
 import type { Finding, Gap } from './survey.interface.js';
 
 /** A process that has held a key for this long has had the time to write several reports. */
@@ -62,7 +60,7 @@ export function findGaps(snapshot: Snapshot, findings: readonly Finding[], cover
     ...findMissingEvidence(snapshot, coverage),
     ...findUnreadData(snapshot, coverage),
     ...findMissingReports(coverage.unreportedKeys, keysInTrouble),
-    ...findOmissions(snapshot, keysInTrouble),
+    ...findOmissions(snapshot),
     ...findOtherNamespaces(snapshot, coverage),
   ];
 }
@@ -111,30 +109,17 @@ function* findMissingReports(unreportedKeys: readonly string[], keysInTrouble: R
   if (key !== undefined) {
     const sentence =
       `The process that holds ${formatAsCode(key)} does not report, ` +
-      'so its refused calls, losses and pauses are not known. ' +
+      'so its calls and pauses are not known. ' +
       'It may use `diagnostics: false`, or a `LockManager` without Nest.';
     yield { kind: 'unreported', sentence };
   }
 }
 
-function* findOmissions({ processes }: Snapshot, keysInTrouble: ReadonlySet<string>): Generator<Gap> {
-  const peers = processes.filter(isLivePeer);
-  const crowded = peers.find(({ omitted }) => omitted.waiting > 0);
+function* findOmissions({ processes }: Snapshot): Generator<Gap> {
+  const crowded = processes.filter(isLivePeer).find(({ omitted }) => omitted.waiting > 0);
   if (crowded !== undefined) {
     const name = formatProcessName(crowded.process, processes);
     const sentence = `${name} has more waiting callers than fit into its report, so a deadlock may go unnoticed.`;
-    yield { kind: 'omitted', sentence };
-  }
-  // Omitted refusals matter only if there is a long hold that may have caused them.
-  const refused = peers.find(({ omitted }) => omitted.refusals > 0);
-  const longHold = peers
-    .flatMap(({ holding }) => holding)
-    .filter(({ key }) => !key.startsWith(INTERNAL_KEY_PREFIX))
-    .find(({ heldMs, isLeader, key }) => heldMs >= LONG_HOLD_MS && !isLeader && !keysInTrouble.has(key));
-  if (refused !== undefined && longHold !== undefined) {
-    const sentence =
-      `${formatProcessName(refused.process, processes)} has more refused keys than fit into its report, ` +
-      `so it is not known whether the long hold of ${formatAsCode(longHold.key)} makes calls fail.`;
     yield { kind: 'omitted', sentence };
   }
 }

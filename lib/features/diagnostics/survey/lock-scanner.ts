@@ -12,8 +12,9 @@ import { type JobsSnapshot, readJobRuns } from './job-runs.js';
 import { findByPrefix, type KeyList, readKeyList } from './key-list.js';
 import { LockProbe } from './lock-probe.js';
 import { PeriodicRead } from './periodic-read.js';
-import { isInSameNamespace, isLivePeer, isSilent, type Refusals, sumRefusals } from './report-queries.js';
+import { isInSameNamespace, isLivePeer, isSilent } from './report-queries.js';
 import type { Snapshot } from './snapshot.interface.js';
+import { type Refusals, sumOperations, sumRefusals } from './sum-operations.js';
 import type { Finding, Gap } from './survey.interface.js';
 
 /**
@@ -93,6 +94,9 @@ export class LockScanner {
   /** The filters of the pages that have asked since the start of the last scan. */
   private readonly viewedPrefixes = new Set<string>();
   private processes: readonly ProcessSnapshot[] = [];
+  /** When the reports and the jobs were last read, by `performance.now()`. */
+  private processesReadAt = performance.now();
+  private jobsReadAt = performance.now();
   private unreadableReportCount = 0;
   private jobs: JobsSnapshot = { jobs: [], skips: [], unreadableJobCount: 0 };
   private suspectKeys: ReadonlySet<string> = new Set();
@@ -115,6 +119,17 @@ export class LockScanner {
 
   get snapshot(): Snapshot {
     return this.history.at(-1) ?? this.createSnapshot(false);
+  }
+
+  /** Returns the age of data that was read at this time, or undefined if the backend answers, so that it is live. */
+  getStaleMs(readAt = this.processesReadAt): number | undefined {
+    return this.snapshot.backendError === undefined ? undefined : Math.round(performance.now() - readAt);
+  }
+
+  /** Works like `getStaleMs`, for the jobs. Their listing can also fail alone. */
+  getJobsStaleMs(): number | undefined {
+    const hasFailed = this.jobListing.error !== undefined;
+    return hasFailed ? Math.round(performance.now() - this.jobsReadAt) : this.getStaleMs(this.jobsReadAt);
   }
 
   /** Forces the next `refresh` to start a scan, so that a viewer sees a change that was just made. */
@@ -232,16 +247,24 @@ export class LockScanner {
     const at = performance.now();
     const hasTimedOut = this.readInProgress !== undefined && at - this.lastResponseAt >= BACKEND_TIMEOUT_MS;
     const failure = needsVerdict ? this.probe.failure : undefined;
+    const backendError = this.lastError ?? (hasTimedOut ? `no response within ${BACKEND_TIMEOUT_MS} ms` : undefined);
     const unsent = replica?.getUnsentReport();
+    const unreadMs = backendError === undefined ? 0 : Math.round(at - this.processesReadAt);
+    const stored = this.processes
+      .filter(({ id }) => id !== unsent?.id)
+      .map((report) => ({ ...report, ageMs: report.ageMs + unreadMs }));
+    const processes = unsent ? [unsent, ...stored] : stored;
     return {
       at,
       now: Date.now(),
       backend: this.locks.backend.name,
-      backendError: this.lastError ?? (hasTimedOut ? `no response within ${BACKEND_TIMEOUT_MS} ms` : undefined),
+      backendError,
+      unreadMs,
       // Outside of the application, a missing permission says nothing about the replicas.
       probeError: failure?.isConfigError && replica === undefined ? undefined : failure?.message,
       self: replica?.getProcessInfo(),
-      processes: unsent ? [unsent, ...this.processes.filter(({ id }) => id !== unsent.id)] : this.processes,
+      processes,
+      operations: sumOperations(processes),
       ...this.jobs,
       queues: [...this.queues.values()]
         .filter(({ key, waiters }) => waiters.length > 0 || this.suspectKeys.has(key))
@@ -261,12 +284,14 @@ export class LockScanner {
     const getSortKey = ({ process: processInfo }: ProcessSnapshot): string => `${processInfo.host} ${processInfo.pid}`;
     // Sort the processes, so that the text of a finding does not change with the order of the reports.
     this.processes = processes.toSorted((a, b) => (getSortKey(a) < getSortKey(b) ? -1 : 1));
+    this.processesReadAt = performance.now();
     this.unreadableReportCount = unreadableCount;
-    this.refusalsByKey = sumRefusals(processes);
+    this.refusalsByKey = sumRefusals(sumOperations(processes));
   }
 
   private async listJobs(): Promise<void> {
     this.jobs = await readJobRuns(this.locks.backend);
+    this.jobsReadAt = performance.now();
   }
 
   private async listKeys(): Promise<void> {

@@ -1,11 +1,5 @@
 import type { ProcessInfo } from '../../../core/api/process-info.js';
-import {
-  HISTORY_WINDOW_MS,
-  type HoldingCaller,
-  type ProcessSnapshot,
-  type ReportedLoss,
-  SILENT_AFTER_MS,
-} from '../reports/process-report.js';
+import { type HoldingCaller, type ProcessSnapshot, SILENT_AFTER_MS } from '../reports/process-report.js';
 import type { Snapshot } from './snapshot.interface.js';
 
 /** Failed calls are a warning until none has failed for this long. */
@@ -35,9 +29,11 @@ export function isLivePeer(report: ProcessSnapshot): boolean {
   return isInSameNamespace(report) && isLive(report);
 }
 
-/** Returns whether the backend no longer had a claim although its process was running and renewing it on time. */
-export function isLostByBackend({ reason, lateMs }: ReportedLoss): boolean {
-  return reason === 'not-found' && lateMs < 1_000;
+/** Returns whether a process has reported a lock that it has lost, other than by a forced release. */
+export function hasLostLocks({ operations }: ProcessSnapshot): boolean {
+  return operations.some(({ failures }) =>
+    failures.some(({ outcome, reason }) => outcome === 'lost' && reason !== 'forced'),
+  );
 }
 
 export function isSameProcess(a: ProcessInfo, b: ProcessInfo | undefined): boolean {
@@ -103,40 +99,4 @@ export function countWaiters(key: string, { processes, queues }: Pick<Snapshot, 
     .filter(isLivePeer)
     .reduce((sum, { waiting }) => sum + (waiting.find((caller) => caller.key === key)?.waiterCount ?? 0), 0);
   return Math.max(reportedCount, queues.find((queue) => queue.key === key)?.waiters ?? 0);
-}
-
-/** The refusals of one key in all processes. The times are relative to now. */
-export interface Refusals {
-  readonly count: number;
-  readonly firstAgoMs: number;
-  readonly lastAgoMs: number;
-  /** How many of the calls were willing to wait. */
-  readonly timeoutCount: number;
-  /** Infinity if there was no timeout. */
-  readonly lastTimeoutAgoMs: number;
-}
-
-/** Returns the refusals that the processes of this namespace have reported, by key. */
-export function sumRefusals(processes: readonly ProcessSnapshot[]): ReadonlyMap<string, Refusals> {
-  const sums = new Map<string, Refusals>();
-  for (const { ageMs, refusals } of processes.filter(isInSameNamespace)) {
-    for (const { count, firstAgoMs, key, lastAgoMs, timeouts } of refusals) {
-      if (lastAgoMs + ageMs >= HISTORY_WINDOW_MS) continue;
-      const sum = sums.get(key) ?? {
-        count: 0,
-        firstAgoMs: 0,
-        lastAgoMs: Infinity,
-        timeoutCount: 0,
-        lastTimeoutAgoMs: Infinity,
-      };
-      sums.set(key, {
-        count: sum.count + count,
-        firstAgoMs: Math.max(sum.firstAgoMs, firstAgoMs + ageMs),
-        lastAgoMs: Math.min(sum.lastAgoMs, lastAgoMs + ageMs),
-        timeoutCount: sum.timeoutCount + (timeouts?.count ?? 0),
-        lastTimeoutAgoMs: Math.min(sum.lastTimeoutAgoMs, (timeouts?.lastAgoMs ?? Infinity) + ageMs),
-      });
-    }
-  }
-  return sums;
 }

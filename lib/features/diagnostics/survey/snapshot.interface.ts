@@ -1,4 +1,5 @@
 import type { ProcessInfo } from '../../../core/api/process-info.js';
+import type { KeyExample, Outcome, ReportedFailure } from '../reports/operation-report.js';
 import type { ProcessSnapshot } from '../reports/process-report.js';
 import type { JobsSnapshot } from './job-runs.js';
 
@@ -21,6 +22,18 @@ export interface QueueSnapshot {
   readonly waitingMs: number;
 }
 
+/** The calls of one operation in the last five minutes, in several processes. The times are relative to now. */
+export interface OperationSummary {
+  readonly name: string;
+  /** The number of calls in each bucket, the newest first. */
+  readonly counts: Readonly<Record<Outcome, readonly number[]>>;
+  readonly totals: Readonly<Record<Outcome, number>>;
+  /** The latest failure of each outcome and reason, the latest first. */
+  readonly failures: readonly (ReportedFailure & { readonly report: ProcessSnapshot })[];
+  /** The latest first. */
+  readonly examples: readonly KeyExample[];
+}
+
 /** The known state of one lock service at one point in time. */
 export interface Snapshot extends JobsSnapshot {
   /** When the snapshot was taken, by the monotonic clock. Only the difference between two snapshots is meaningful. */
@@ -30,10 +43,15 @@ export interface Snapshot extends JobsSnapshot {
   readonly backend: string;
   /** The reason why the backend could not be read, or undefined if it was read successfully. */
   readonly backendError: string | undefined;
+  /** For how long the reports could not be read again because of `backendError`, or 0. */
+  readonly unreadMs: number;
   /** The reason why the backend has not granted and released the last test lock, if it has not. */
   readonly probeError: string | undefined;
   /** The process that took the snapshot, if it belongs to the application. It has no report while it is idle. */
   readonly self: ProcessInfo | undefined;
+  /** Their ages include `unreadMs`. */
   readonly processes: readonly ProcessSnapshot[];
+  /** The result of `sumOperations` for the processes. */
+  readonly operations: readonly OperationSummary[];
   readonly queues: readonly QueueSnapshot[];
 }

@@ -3,7 +3,8 @@
  * Points in time are milliseconds since 1970, and durations are milliseconds.
  */
 import type { TickOutcome } from '../../../core/api/lock-event.interface.js';
-import type { FigureName, ProcessReport, ProcessState } from '../reports/process-report.js';
+import type { Outcome } from '../reports/operation-report.js';
+import type { ProcessReport, ProcessState } from '../reports/process-report.js';
 
 /** How urgent a finding is. A notice is about a problem that is over, or that needs no action now. */
 export type Severity = 'critical' | 'warning' | 'notice';
@@ -21,7 +22,7 @@ export interface Finding {
   readonly sentence: string;
   /** What the operator can do about the problem. Backticks are used as in `sentence`. */
   readonly remedy: string;
-  /** The affected keys. Empty if the problem is not about specific keys. */
+  /** The affected keys, or a few examples of them. Empty if the problem is not about specific keys. */
   readonly keys: readonly string[];
   /** Whether a holder of the keys appears to hang, so that force-releasing one of the keys may help. */
   readonly isHanging: boolean;
@@ -30,6 +31,8 @@ export interface Finding {
    * problem.
    */
   readonly job?: string;
+  /** The operation whose calls fail, such as `'Orders.pay'`. */
+  readonly operation?: string;
 }
 
 /** Something that the survey could not look at, so that a problem may have gone unnoticed. */
@@ -60,6 +63,20 @@ export interface Verdict {
   readonly gaps: readonly Gap[];
 }
 
+/** Data that may be outdated. */
+export interface Perishable {
+  /** Is set if the data could not be read again. It is then the age of the data, and nothing can be released. */
+  readonly staleMs?: number | undefined;
+}
+
+/** The calls of one operation in the last five minutes, in all processes of the namespace. */
+export interface OperationRow extends Perishable {
+  readonly service: string;
+  readonly operation: string;
+  readonly severity?: Severity | undefined;
+  readonly totals: Readonly<Record<Outcome, number>>;
+}
+
 /** A claim on a key, and the caller behind it. */
 export interface CallerView {
   readonly claim: string;
@@ -78,7 +95,7 @@ export interface CallerView {
 }
 
 /** A locked key. It comes with the name of its lock service, because two services may use the same key. */
-export interface KeyRow {
+export interface KeyRow extends Perishable {
   readonly service: string;
   readonly key: string;
   /** The severity of the most urgent finding about the key. */
@@ -106,7 +123,7 @@ export interface RunView {
 }
 
 /** A job with its last runs. */
-export interface JobRow {
+export interface JobRow extends Perishable {
   readonly service: string;
   readonly job: string;
   readonly severity?: Severity | undefined;
@@ -123,7 +140,7 @@ export interface JobRow {
 }
 
 /** A process that has written a report. */
-export interface ProcessRow extends Pick<ProcessReport, 'version' | 'latencyMs' | 'pauses' | 'lossCount' | 'losses'> {
+export interface ProcessRow extends Perishable, Pick<ProcessReport, 'version' | 'latencyMs' | 'pauses'> {
   /** The ID of the report. A restarted process may have the name of its predecessor. */
   readonly id: string;
   readonly service: string;
@@ -137,9 +154,9 @@ export interface ProcessRow extends Pick<ProcessReport, 'version' | 'latencyMs' 
   readonly state: ProcessState | 'silent';
 }
 
-/** A number that is summed over all processes of the namespace. */
-export interface Figure {
-  /** The current number for `held` and `waiting`, and the sum of the last five minutes for the others. */
+/** The calls of all operations that had one outcome. */
+export interface Figure extends Perishable {
+  /** The number of calls in the last five minutes. */
   readonly value: number;
   /** One number for each 10 seconds of the last five minutes, the oldest first. */
   readonly points: readonly number[];
@@ -149,7 +166,9 @@ export interface Figure {
 export interface ViewModel extends Verdict {
   readonly now: number;
   readonly services: readonly string[];
-  readonly figures: Readonly<Record<FigureName, Figure>>;
+  readonly figures: Readonly<Record<Outcome, Figure>>;
+  /** The worst first. */
+  readonly operations: readonly OperationRow[];
   readonly keys: {
     /** The number of keys with the prefix. */
     readonly matching: number;

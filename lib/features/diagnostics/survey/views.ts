@@ -1,20 +1,22 @@
 import type { TickOutcome } from '../../../core/api/lock-event.interface.js';
 import type { ClaimInfo } from '../../../core/api/lock-info.js';
 import { TRAIL_LETTERS } from '../../jobs/records/job-record.js';
-import { BUCKET_COUNT, BUCKET_MS, type FigureName, type ProcessSnapshot } from '../reports/process-report.js';
+import { addBuckets, BUCKET_COUNT, compareOperations, mapOutcomes, sum } from '../reports/operation-report.js';
+import type { ProcessSnapshot } from '../reports/process-report.js';
 import type { CachedQueue } from './cached-queue.js';
 import { compareSeverity } from './diagnosis.js';
 import { formatAsCode, formatCount, formatProcessName } from './format.js';
 import { isOverdue, type JobSnapshot } from './job-runs.js';
 import { findByPrefix } from './key-list.js';
 import type { LockScanner } from './lock-scanner.js';
-import { countWaiters, findReportedHolder, isInSameNamespace, isLive, isSilent } from './report-queries.js';
+import { countWaiters, findReportedHolder, isSilent } from './report-queries.js';
+import { getOperationSeverity } from './rules/operation.rules.js';
 import { LONG_HOLD_MS } from './survey.constants.js';
 import type {
   CallerView,
-  Figure,
   JobRow,
   KeyRow,
+  OperationRow,
   ProcessRow,
   QueueView,
   RunView,
@@ -37,7 +39,7 @@ export function buildVerdict(scanners: readonly LockScanner[]): Verdict {
   const [worst, ...others] = findings.filter(({ severity }) => severity !== 'notice');
   if (worst !== undefined) {
     const state = worst.severity === 'critical' ? 'critical' : 'warning';
-    const subject = worst.job ?? worst.keys[0];
+    const subject = worst.job ?? worst.operation ?? worst.keys[0];
     const title = `${worst.kind.replaceAll('-', ' ')}${subject === undefined ? '' : ` (${formatAsCode(subject)})`}`;
     const countText = others.length === 0 ? '1 problem:' : `${formatCount(others.length + 1, 'problem')}. The worst:`;
     return { state, headline: `${countText} ${title}.`, findings, gaps };
@@ -55,7 +57,7 @@ export function buildVerdict(scanners: readonly LockScanner[]): Verdict {
     const headline = 'Nothing is stored here. The application is idle, or it uses another prefix or table.';
     return { state: 'ok', headline, findings, gaps };
   }
-  const keyCount = scanners.reduce((sum, scanner) => sum + scanner.lockedKeys.length, 0);
+  const keyCount = sum(scanners.map(({ lockedKeys }) => lockedKeys.length));
   const prefix = scanners.some(({ keyList }) => keyList.isTruncated) ? 'More than ' : '';
   return {
     state: 'ok',
@@ -65,58 +67,63 @@ export function buildVerdict(scanners: readonly LockScanner[]): Verdict {
   };
 }
 
-/** Adds up the figures in the reports of all processes. */
+/** Returns one row for each operation, the worst first. */
+export function buildOperationRows(scanners: readonly LockScanner[]): OperationRow[] {
+  return scanners
+    .flatMap((scanner) =>
+      scanner.snapshot.operations.map((summary) => ({ ...summary, scanner, severity: getOperationSeverity(summary) })),
+    )
+    .toSorted((a, b) => compareSeverity(a, b) || compareOperations(a, b))
+    .map(({ name, scanner, severity, totals }) => ({
+      service: scanner.name,
+      operation: name,
+      severity,
+      totals,
+      staleMs: scanner.getStaleMs(),
+    }));
+}
+
+/** Adds up the calls of all operations. */
 export function buildFigures(scanners: readonly LockScanner[]): ViewModel['figures'] {
-  const peers = scanners.flatMap(({ snapshot }) => snapshot.processes.filter(isInSameNamespace));
-  return {
-    held: buildFigure(peers, 'held'),
-    waiting: buildFigure(peers, 'waiting'),
-    refused: buildFigure(peers, 'refused'),
-    failed: buildFigure(peers, 'failed'),
-    lost: buildFigure(peers, 'lost'),
-  };
+  const operations = scanners.flatMap(({ snapshot }) => snapshot.operations);
+  const ages = scanners.flatMap((scanner) => scanner.getStaleMs() ?? []);
+  const staleMs = ages.length === 0 ? undefined : Math.max(...ages);
+  return mapOutcomes((outcome) => {
+    const buckets = addBuckets(operations.map(({ counts }) => counts[outcome]));
+    const points = Array.from({ length: BUCKET_COUNT }, (_, index) => buckets[BUCKET_COUNT - 1 - index] ?? 0);
+    return { value: sum(points), points, staleMs };
+  });
 }
 
-function buildFigure(peers: readonly ProcessSnapshot[], name: FigureName): Figure {
-  const isLevel = name === 'held' || name === 'waiting';
-  const getPoint = (process: ProcessSnapshot, bucketsAgo: number): number => {
-    const { activity, ageMs } = process;
-    const offset = bucketsAgo - Math.floor((ageMs + activity.newestAgoMs) / BUCKET_MS);
-    if (isLevel && bucketsAgo === 0 && !isLive(process)) return 0;
-    // The last level of a process is valid until its next report.
-    if (offset < 0 && (!isLevel || !isLive(process))) return 0;
-    return activity[name].at(-1 - Math.max(0, offset)) ?? 0;
-  };
-  const points = Array.from({ length: BUCKET_COUNT }, (_, index) =>
-    peers.reduce((sum, process) => sum + getPoint(process, BUCKET_COUNT - 1 - index), 0),
-  );
-  return { value: isLevel ? (points.at(-1) ?? 0) : points.reduce((sum, point) => sum + point, 0), points };
-}
-
-export function buildProcessRows({ name: service, snapshot: { processes } }: LockScanner): ProcessRow[] {
+export function buildProcessRows(scanner: LockScanner): ProcessRow[] {
+  const { processes, unreadMs } = scanner.snapshot;
   return processes.map((report) => {
-    const { ageMs, latencyMs, lossCount, process: processInfo, pauses, namespace, version } = report;
+    const { ageMs, latencyMs, process: processInfo, pauses, namespace, version } = report;
     return {
       id: report.id,
-      service,
+      service: scanner.name,
       name: formatProcessName(processInfo, processes),
       application: processInfo.application,
       version,
       namespace,
       ageMs,
-      state: isSilent(report) ? 'silent' : report.state,
+      // A process is not silent only because nobody can read its reports.
+      state: isSilent({ ...report, ageMs: ageMs - unreadMs }) ? 'silent' : report.state,
       latencyMs,
       pauses,
-      lossCount,
-      // Hide the lost keys of processes in other namespaces, because those keys may belong to an application that the
-      // viewer has no access to.
-      losses: namespace === undefined ? report.losses.slice(0, 1) : [],
+      staleMs: scanner.getStaleMs(),
     };
   });
 }
 
 /** Returns one row for each job, sorted by severity and name. */
-export function buildJobRows({ findings, name: service, snapshot: { jobs, now, processes } }: LockScanner): JobRow[] {
+export function buildJobRows(scanner: LockScanner): JobRow[] {
+  const {
+    findings,
+    name: service,
+    snapshot: { jobs, now, processes },
+  } = scanner;
+  const staleMs = scanner.getJobsStaleMs();
   const findingsByJob = new Map(findings.toReversed().map((finding) => [finding.job, finding]));
   const rows = jobs.map((jobSnapshot): JobRow => {
     const { job, lastError, runs, schedule } = jobSnapshot;
@@ -128,10 +135,11 @@ export function buildJobRows({ findings, name: service, snapshot: { jobs, now, p
       severity: finding?.severity,
       schedule,
       nextRunAt: jobSnapshot.nextTick,
-      isOverdue: isOverdue(jobSnapshot, now),
+      isOverdue: isOverdue(jobSnapshot, now - (staleMs ?? 0)),
       runs: buildRunViews(jobSnapshot, processes),
       error: lastError && failedRun && { text: lastError.text, tick: failedRun.tick },
       blockedKey: finding?.keys[0],
+      staleMs,
     };
   });
   return rows.toSorted(compareSeverity);
@@ -189,6 +197,7 @@ function buildKeyRow(scanner: LockScanner, key: string): KeyRow {
     waiters: countWaiters(key, scanner.snapshot),
     refused: scanner.refusalsByKey.get(key)?.count ?? 0,
     holder: queue?.holders[0] && buildCallerView(scanner, queue, queue.holders[0]),
+    staleMs: scanner.getStaleMs(queue?.readAt),
   };
 }
 
@@ -210,9 +219,12 @@ export function buildCallerView(scanner: LockScanner, queue: CachedQueue, claim:
   // Prefer the process report, which names the current holder. The claim names only the caller that created it, but the
   // lock may have been handed off to another caller since then.
   const reported = isLock ? findReportedHolder(key, processInfo, processes) : undefined;
-  const claimAgeMs = since && Math.max(0, Date.now() - since.getTime());
+  const claimAgeMs = since && Date.now() - since.getTime();
   const ownDurationMs = isLock && claim === holders[0] ? Math.round(performance.now() - heldSince) : claimAgeMs;
-  const durationMs = reported?.heldMs ?? ownDurationMs;
+  const untilNowMs = reported?.heldMs ?? ownDurationMs;
+  // The hold may have ended since the last read.
+  const staleMs = scanner.getStaleMs(queue.readAt);
+  const durationMs = untilNowMs && Math.max(0, untilNowMs - (staleMs ?? 0));
   const isLeader = reported?.isLeader ?? false;
   const mayHang = (durationMs ?? 0) >= LONG_HOLD_MS || scanner.findingsByKey.get(key)?.isHanging === true;
   return {
@@ -222,7 +234,7 @@ export function buildCallerView(scanner: LockScanner, queue: CachedQueue, claim:
     durationMs,
     isHolder,
     isLeader,
-    canRelease: isLock && !isLeader && mayHang,
+    canRelease: isLock && !isLeader && mayHang && staleMs === undefined,
     leaseLeftMs: leaseLeftMs === Infinity ? null : leaseLeftMs,
     token: claim.fencingToken,
     reservation: reservation && { owner: reservation.owner, expiresAt: reservation.expiresAt.getTime() },

@@ -11,6 +11,7 @@
 import { LockConfigError } from '../../../errors/lock-config.error.js';
 import { ProviderMap } from '../../../utils/provider-map.js';
 import { setTransactionSource } from '../current-transaction.js';
+import { failCurrentCall } from '../fail-current-call.js';
 import { REFUSALS } from '../refusals.js';
 import { TransactionRouter } from '../transaction-router.js';
 import type { TransactionScope } from '../transaction-scope.js';
@@ -109,8 +110,10 @@ function routeTransaction(
 function bindTransaction(router: Router, transaction: DrizzleDatabase, bound: Scope): void {
   const { session } = transaction;
   if (routersByPool.has(getPool(session))) {
-    throw new LockConfigError(
-      'fromDrizzle() needs a database with a pool. On a single connection, all calls would share one transaction.',
+    throw failCurrentCall(
+      new LockConfigError(
+        'fromDrizzle() needs a database with a pool. On a single connection, all calls would share one transaction.',
+      ),
     );
   }
   wrapOwnMethod(transaction, 'transaction', (call, args) => routeTransaction(router, bound, call, args));

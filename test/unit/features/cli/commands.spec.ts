@@ -5,10 +5,12 @@ import { MemoryBackend } from 'nestjs-locked/memory';
 import type { OpenBackendOptions } from '../../../../lib/features/cli/open-backend.js';
 import type { Environment } from '../../../../lib/features/cli/options.js';
 import { runCli } from '../../../../lib/features/cli/run-cli.js';
+import { serializeReport } from '../../../../lib/features/diagnostics/reports/process-report.js';
 import type { JobRecord } from '../../../../lib/features/jobs/records/job-record.js';
 import { VERSION } from '../../../../lib/utils/version.js';
 import { advanceSeconds, freezeTime } from '../../../support/applications/apps.js';
 import { trackPromise } from '../../../support/backends/test-cluster.js';
+import { calls, process as createProcess } from '../diagnostics/survey/snapshots.js';
 
 const URL = 'redis://app:hunter%402@db:6379';
 const DESCRIPTION = 'memory db, prefix nestjs-locked';
@@ -139,6 +141,26 @@ describe('status', () => {
       stdout: expect.stringMatching(/NOTICE since 2030-01-01 03:00:\d\d UTC.+\n {2}`Orders\.ship`/),
     });
     expect(await runJson(['status'])).toMatchObject({ code: 0, json: { findings: [{ keys: ['order:7'] }] } });
+  });
+
+  it('has one row for each operation, the worst first', async () => {
+    const failing = calls('timedOut', 'order:7', 3);
+    const operations = [{ name: 'Orders.list', counts: { ran: [90] }, failures: [] }, ...failing.operations];
+    const value = serializeReport(createProcess('web-1', { ...failing, operations, state: 'idle' }));
+    await backend.records.write('report/1', { value, ttlMs: 600_000 }, undefined);
+    const { code, stdout } = await run(['status']);
+    expect(code).toBe(1);
+    expect(stdout).toContain(
+      [
+        'OPERATION    RAN  BUSY  TIMED OUT  LOST  FAILED',
+        'Orders.pay   0    0     3          0     0',
+        'Orders.list  90   0     0          0     0',
+      ].join('\n'),
+    );
+    const row = { operation: 'Orders.pay', severity: 'warning', ran: 0, busy: 0, timedOut: 3, lost: 0, failed: 0 };
+    expect(await runJson(['status'])).toMatchObject({
+      json: { findings: [{ operation: 'Orders.pay' }], operations: [row, { severity: null }] },
+    });
   });
 
   it('says what it could not check, and exits with 4', async () => {
@@ -443,7 +465,7 @@ describe('the fields of --json', () => {
   });
 
   it('status', async () => {
-    const finding = { id: anyText, kind: anyText, since: anyTime, sentence: anyText, remedy: anyText };
+    const finding = { id: anyText, kind: anyText, since: anyTime, sentence: anyText, remedy: anyText, operation: null };
     expect(await getJson('status')).toEqual({
       state: 'warning',
       headline: anyText,
@@ -451,6 +473,7 @@ describe('the fields of --json', () => {
         { ...finding, severity: 'warning', keys: [], job: 'Reports.send' },
         { ...finding, severity: 'notice', keys: ['order:7'], job: null },
       ],
+      operations: [],
       gaps: [gap],
     });
   });

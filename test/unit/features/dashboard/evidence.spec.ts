@@ -7,6 +7,7 @@ import {
   JobScheduler,
   LeaderElection,
   type Lock,
+  Locked,
   LockModule,
   type LockModuleOptions,
   LockService,
@@ -147,7 +148,7 @@ describe('the page', () => {
     await pass(1, () => serve(web));
     await pass(6);
     const { figures, findings } = await web.look();
-    expect(figures).toMatchObject({ failed: { value: 2 }, refused: { value: 0 } });
+    expect(figures).toMatchObject({ failed: { value: 2 }, busy: { value: 0 } });
     expect(findings).toMatchObject([{ severity: 'warning', sentence: expect.stringMatching(/2 calls.+READONLY/) }]);
     expect(JSON.stringify(findings)).not.toContain('sesame');
     await pass(60);
@@ -178,8 +179,8 @@ describe('the page', () => {
     idle.requests.length = 0;
     await pass(30);
     const { figures, findings, processes, state } = await web.look();
-    expect([state, findings, figures.refused.value]).toEqual(['ok', [], 2]);
-    expect(processes.map((process) => process.state).toSorted()).toEqual(['idle', 'stopped']);
+    expect([state, findings, figures.busy.value]).toEqual(['ok', [], 2]);
+    expect(processes.map((process) => process.state).toSorted()).toEqual(['idle', 'idle', 'stopped']);
     // Looking does not make a replica report, and the probe ends with the last look.
     web.requests.length = 0;
     await pass(30);
@@ -208,8 +209,8 @@ describe('the page', () => {
     for (let count = 0; count < 6; count += 1)
       void trackPromise(web.locks.run('order:1', { waitMs: Infinity, onLost: 'ignore' }, hang));
     await pass(9);
-    const { figures, findings } = await web.look();
-    expect([figures.waiting.value, findings]).toMatchObject([5, [{ kind: 'long-hold' }]]);
+    const { findings, keys } = await web.look();
+    expect([keys.rows, findings]).toMatchObject([[{ waiters: 5 }], [{ kind: 'long-hold' }]]);
   });
 
   it('measures for how long a hold has blocked others, and not for how long it has lasted', async () => {
@@ -236,7 +237,7 @@ describe('the page', () => {
     await pass(6);
     for (let count = 0; count < 2; count += 1) void trackPromise(web.locks.run('order:1', hang));
     await pass(10);
-    expect((await web.summarize()).slice(1)).toEqual(['warning timeouts']);
+    expect((await web.summarize()).slice(1)).toEqual(['warning timeouts', 'notice long-hold']);
   });
 
   it('counts the calls whose transaction cannot begin', async () => {
@@ -274,6 +275,80 @@ describe('the page', () => {
     await start([Mailbox]);
     await pass(9);
     expect(await first.summarize()).toEqual(['ok', 'notice failed-leader']);
+  });
+});
+
+describe('the operations on the page', () => {
+  afterEach(closeReplicas);
+
+  @Injectable()
+  class Orders {
+    @Locked((id?: number) => `order:${id}`, { waitMs: 2_000 })
+    async pay(_id?: number, providerMs = 0): Promise<void> {
+      await new Promise((resolve) => setTimeout(resolve, providerMs));
+    }
+  }
+
+  it.each([4_000, 15_000])(
+    'have one warning if a provider takes %i ms, and agree with all figures',
+    async (providerMs) => {
+      const shops = [await start([Orders]), await start([Orders])];
+      let id = 0;
+      await pass(40, () => {
+        id += 1;
+        for (const { module } of shops) void trackPromise(module.get(Orders).pay(id, providerMs));
+        for (const shop of shops) serve(shop, `other:${id}:${shops.indexOf(shop)}`);
+      });
+      const { figures, findings, headline, operations } = await shops[0]!.look();
+      expect(operations.map(({ operation, severity }) => [operation, severity])).toEqual([
+        ['Orders.pay', 'warning'],
+        ['(unnamed)', undefined],
+      ]);
+      const { ran, timedOut } = operations[0]!.totals;
+      expect(timedOut).toBeGreaterThan(60);
+      expect([figures.timedOut.value, figures.ran.value]).toEqual([timedOut, ran + operations[1]!.totals.ran]);
+      expect(headline).toBe('1 problem: timeouts (`Orders.pay`).');
+      expect(findings.length).toBeLessThanOrEqual(2);
+      expect(findings[0]!.sentence).toContain(`${timedOut} of ${ran + timedOut} calls of \`Orders.pay\``);
+      expect(findings[0]!.keys).toHaveLength(3);
+      expect(JSON.stringify(findings)).not.toMatch(/limit|shared/);
+    },
+  );
+
+  it('include a call whose key function returns an invalid key', async () => {
+    const web = await start([Orders]);
+    void trackPromise(web.module.get(Orders).pay());
+    await pass(4);
+    expect((await web.look()).findings).toMatchObject([{ kind: 'failed-calls', operation: 'Orders.pay' }]);
+  });
+
+  it('include the failure of a script that ends before its first report, and no script without one', async () => {
+    const [web, failing, healthy] = [await start(), await start(), await start()];
+    await failing.locks.run('a', () => failing.locks.run('a', hang)).catch(() => undefined);
+    await healthy.locks.run('b', () => undefined);
+    for (const script of [healthy, failing]) await script.stop();
+    const { findings, processes } = await web.look();
+    expect([findings, processes]).toMatchObject([[{ severity: 'warning' }], [{ state: 'stopped' }]]);
+  });
+
+  it('show their real age while the backend is down, as do keys and processes, and nothing can be freed', async () => {
+    const [web, other] = [await start(), await start()];
+    void trackPromise(other.locks.run('order:1', { leaseMs: 600_000 }, hang));
+    await pass(8, () => void trackPromise(other.locks.run('order:1', { waitMs: 100 }, hang)));
+    const live = await web.look();
+    expect(live).toMatchObject({ findings: [{ isHanging: true }], keys: { rows: [{ holder: { canRelease: true } }] } });
+    web.refuses = () => true;
+    await pass(18);
+    const { figures, findings, keys, operations, processes } = await web.look();
+    for (const { staleMs } of [figures.ran, keys.rows[0]!, operations[0]!, processes[0]!])
+      expect(Math.round(staleMs! / 1_000)).toBe(18);
+    expect(processes).toMatchObject([{ state: 'working' }]);
+    expect(processes[0]!.ageMs).toBeGreaterThanOrEqual(18_000);
+    expect(keys.rows[0]!.holder).toMatchObject({
+      canRelease: false,
+      durationMs: live.keys.rows[0]!.holder!.durationMs,
+    });
+    expect(findings.filter(({ isHanging }) => isHanging)).toEqual([]);
   });
 });
 
@@ -427,7 +502,7 @@ describe('the log', () => {
     await memory.records.write('dashboard/scan', { value: '', ttlMs: 5_000 }, undefined);
     web.refuses = (_, name) => name === lock.key;
     await pass(12);
-    expect(web.log.warnings).toContainEqual(expect.stringContaining('has lost 1 lock'));
+    expect(web.log.warnings).toContainEqual(expect.stringContaining('lost the lock'));
   });
 });
 

@@ -38,7 +38,7 @@ async function start(options: LockModuleOptions = {}, log = new LogCollector()):
 }
 
 describe('a lock service', () => {
-  it('reports while it has locks, and deletes its report before the backend is closed', async () => {
+  it('reports while it has locks, and writes its last report before the backend is closed', async () => {
     const backend = new WatchedBackend();
     const app = await start({ backend, drainMs: 0 });
     const lock = await app.get(LockService).acquire('a');
@@ -47,8 +47,8 @@ describe('a lock service', () => {
     await until('there is a report', async () => (await readReports(backend.records)).length === 1);
     await lock.release();
     await app.close();
-    expect(await readReports(backend.records)).toEqual([]);
-    expect(backend.calls.slice(-2)).toEqual(['delete', 'close']);
+    expect(await readReports(backend.records)).toMatchObject([{ state: 'stopped' }]);
+    expect(backend.calls.slice(-2)).toEqual(['publish', 'close']);
   });
 
   it('names the keys that are held after drainMs, and logs and reports their loss before it closes', async () => {
@@ -64,11 +64,13 @@ describe('a lock service', () => {
     expect(log.warnings).toEqual([expect.stringMatching(/drainMs is over.*: "payouts", "forgotten"\..*shutdown hook/)]);
     await app.close();
     expect(log.warnings.slice(1)).toEqual([expect.stringMatching(/lost: "payouts", "forgotten"\..*shutdown hook/)]);
-    expect(await readReports(backend.records)).toMatchObject([{ state: 'stopped', lossCount: 2 }]);
+    expect(await readReports(backend.records)).toMatchObject([
+      { state: 'stopped', operations: [{ counts: { lost: [2] } }] },
+    ]);
     expect(backend.calls.slice(-2)).toEqual(['publish', 'close']);
   });
 
-  it('reports a refused call, but not a skipped job', async () => {
+  it('reports the key of a refused call, but not that of a skipped job', async () => {
     const backend = new MemoryBackend();
     const app = await start({ backend, drainMs: 0 });
     const locks = app.get(LockService);
@@ -76,7 +78,7 @@ describe('a lock service', () => {
     await locks.acquire(['order', 'report']);
     await Promise.all([locks.tryAcquire('order'), locks.tryAcquire('report', { operation: 'Reports.send' })]);
     triggerReporter(locks, 6);
-    expect(await readReports(backend.records)).toMatchObject([{ refusals: [{ key: 'order', count: 1 }] }]);
+    expect(await readReports(backend.records)).toMatchObject([{ examples: [{ key: 'order', count: 1 }] }]);
     await app.close();
   });
 

@@ -1,6 +1,9 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { withoutTransaction } from 'nestjs-locked/transactions';
+import { MemoryBackend } from '../../../../lib/backends/memory/index.js';
+import { INTERNALS } from '../../../../lib/core/api/internals.js';
+import { LockManager } from '../../../../lib/core/lock-manager.js';
 import { Deferred } from '../../../../lib/features/transactions/deferred.js';
 import { REFUSALS } from '../../../../lib/features/transactions/refusals.js';
 import { runAsListener } from '../../../../lib/features/transactions/transaction-context.js';
@@ -218,6 +221,17 @@ describe('an operation of the ORM that the method does not see to its end', () =
     await jest.advanceTimersByTimeAsync(20_000);
     expect(getOutcome()).toMatchObject(refusal(REFUSALS.stillOpen));
   });
+});
+
+it('a refusal makes its locked call count as failed, although the method catches it', async () => {
+  const locks = new LockManager({ backend: new MemoryBackend() });
+  const results: unknown[] = [];
+  locks[INTERNALS].addObserver({ onCallEnded: (_call, result) => results.push(result) });
+  await locks.run('a', async () => {
+    start(async () => router.scope!.refuse(REFUSALS.manual));
+    await jest.advanceTimersByTimeAsync(0);
+  });
+  expect(results).toMatchObject([{ type: 'failed', error: refusal(REFUSALS.manual) }]);
 });
 
 describe('a query of a transaction that was rolled back', () => {

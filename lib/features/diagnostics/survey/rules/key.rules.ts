@@ -8,11 +8,10 @@ import {
   hasOnlyLeaderCandidates,
   hasReportedAllHolds,
   isLivePeer,
-  type Refusals,
   type ReportedHolder,
-  sumRefusals,
 } from '../report-queries.js';
 import type { QueueSnapshot, Snapshot } from '../snapshot.interface.js';
+import { type Refusals, sumRefusals } from '../sum-operations.js';
 import { LONG_HOLD_MS } from '../survey.constants.js';
 import type { Problem } from './rule.interface.js';
 
@@ -22,28 +21,50 @@ interface LongHold {
   readonly heldMs: number;
 }
 
+/** A long hold that affects other callers. */
+interface BlockingHold extends LongHold {
+  readonly effect: string;
+  readonly hasTimeouts: boolean;
+  readonly hasBlockedForLong: boolean;
+}
+
 /**
- * Finds the keys that hold up callers. A key is a warning if calls have timed out on it. A long hold for which callers
- * only wait, or were refused at once as they had asked, is a notice until that has lasted `BLOCKING_WARNING_MS`.
+ * Finds the long holds that hold up callers, at most one for each operation. A single one is a warning if calls have
+ * timed out on its key. Otherwise, it is a notice until it has blocked others for `BLOCKING_WARNING_MS`.
  */
-export function detectBlockedKeys(snapshot: Snapshot): readonly Problem[] {
-  const { processes, queues } = snapshot;
-  const refusalsByKey = sumRefusals(processes);
-  const queuesByKey = new Map(queues.map((queue) => [queue.key, queue]));
-  const problems = [...new Set([...queuesByKey.keys(), ...refusalsByKey.keys()])].flatMap((key): Problem | [] => {
-    const [queue, refusals] = [queuesByKey.get(key), refusalsByKey.get(key)];
-    const hasTimeouts = refusals !== undefined && refusals.lastTimeoutAgoMs < FAILED_CALLS_WARNING_MS;
-    const hold = queue && findLongHold(snapshot, queue);
+export function detectLongHolds(snapshot: Snapshot): readonly Problem[] {
+  const refusalsByKey = sumRefusals(snapshot.operations);
+  const holdsByOperation = new Map<string | undefined, BlockingHold[]>();
+  for (const queue of snapshot.queues) {
+    const refusals = refusalsByKey.get(queue.key);
+    const hold = findLongHold(snapshot, queue);
     const effect = hold && describeEffect(snapshot, hold, refusals);
+    if (hold === undefined || effect === undefined) continue;
     // Timeouts from before the hold are not its fault.
-    if (hasTimeouts && (!hold || refusals.lastTimeoutAgoMs >= hold.heldMs))
-      return describeTimeouts(key, refusals, queue);
-    if (hold === undefined || effect === undefined) return [];
-    const severity =
-      hasTimeouts || getBlockingMs(snapshot, hold, refusals) >= BLOCKING_WARNING_MS ? 'warning' : 'notice';
-    return { kind: 'long-hold', severity, ...describeLongHold(snapshot, hold, effect, severity === 'warning') };
+    const hasTimeouts = (refusals?.lastTimeoutAgoMs ?? Infinity) < Math.min(hold.heldMs, FAILED_CALLS_WARNING_MS);
+    const hasBlockedForLong = getBlockingMs(snapshot, hold, refusals) >= BLOCKING_WARNING_MS;
+    const holds = holdsByOperation.get(getOperation(hold)) ?? [];
+    holdsByOperation.set(getOperation(hold), holds);
+    holds.push({ ...hold, effect, hasTimeouts, hasBlockedForLong });
+  }
+  const problems = [...holdsByOperation].flatMap(([operation, holds]): Problem | [] => {
+    const [worst, ...others] = holds.toSorted(
+      (a, b) => Number(b.hasBlockedForLong) - Number(a.hasBlockedForLong) || b.heldMs - a.heldMs,
+    );
+    if (worst === undefined) return [];
+    // Many long holds of one method show that it is slow, and not that one hangs. Its timeouts have their own finding.
+    const mayHang = worst.hasBlockedForLong || (worst.hasTimeouts && others.length === 0);
+    const problem = describeLongHold(snapshot, worst, mayHang);
+    if (others.length === 0) return problem;
+    const sentence = `${problem.sentence} Other keys that are held for long: ${others.length.toLocaleString('en')}.`;
+    const remedy = mayHang ? problem.remedy : 'Look for what these calls wait for, such as a slow service or query.';
+    return { ...problem, subject: operation ?? '', sentence, remedy };
   });
   return problems.toSorted((a, b) => (a.since ?? snapshot.now) - (b.since ?? snapshot.now));
+}
+
+function getOperation({ queue, reported }: LongHold): string | undefined {
+  return reported?.operation ?? queue.holderProcesses[0]?.operation;
 }
 
 /** The age of a hold comes from the report of its process if possible, because one claim can serve many short holds. */
@@ -90,31 +111,22 @@ function formatTimeouts({ timeoutCount }: Refusals): string {
   return `${formatCount(timeoutCount, 'call')} timed out`;
 }
 
-function describeTimeouts(key: string, refusals: Refusals, queue: QueueSnapshot | undefined): Problem {
-  const agoMs = refusals.lastTimeoutAgoMs;
-  const sentence = `${formatTimeouts(refusals)} waiting for ${formatAsCode(key)}, the last ${formatDuration(agoMs)} ago.`;
-  const remedy = queue?.isReserved
-    ? 'The key is reserved, so no caller gets it before the reservation is released or has expired.'
-    : 'Their locked code did not run. Do less under the lock, lock smaller parts with a key for each, or let ' +
-      'several callers in with `mode: { limit: n }`.';
-  return { kind: 'timeouts', severity: 'warning', agoMs, sentence, remedy, keys: [key] };
-}
-
-function describeLongHold(
-  { now, processes }: Snapshot,
-  { queue, reported, heldMs }: LongHold,
-  effect: string,
-  mayHang: boolean,
-): Omit<Problem, 'kind' | 'severity'> {
-  const [processInfo] = queue.holderProcesses;
-  const holder = formatCaller(reported?.operation ?? processInfo?.operation, processInfo, processes);
+function describeLongHold({ now, processes }: Snapshot, hold: BlockingHold, mayHang: boolean): Problem {
+  const { effect, heldMs, queue, reported } = hold;
+  const holder = formatCaller(getOperation(hold), queue.holderProcesses[0], processes);
   const [key, duration] = [formatAsCode(queue.key), formatDuration(heldMs)];
   const facts = { since: now - heldMs, keys: [queue.key], isHanging: mayHang && !reported?.isLeader };
   const sentence =
     reported?.hasBody === false
       ? `${holder} acquired ${key} ${duration} ago and has not released it, ${effect}.`
       : `${holder} has held ${key} for ${duration}, ${effect}.`;
-  return { ...facts, sentence, remedy: getRemedy(reported, mayHang) };
+  return {
+    kind: 'long-hold',
+    severity: mayHang ? 'warning' : 'notice',
+    ...facts,
+    sentence,
+    remedy: getRemedy(reported, mayHang),
+  };
 }
 
 function getRemedy(holder: ReportedHolder | undefined, mayHang: boolean): string {

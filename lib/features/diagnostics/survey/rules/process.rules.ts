@@ -3,10 +3,10 @@ import type { ProcessSnapshot } from '../../reports/process-report.js';
 import { escapeText, formatAsCode, formatCaller, formatCount, formatProcessName } from '../format.js';
 import {
   findLiveReports,
+  hasLostLocks,
   isInSameNamespace,
   isLive,
   isLivePeer,
-  isLostByBackend,
   isSameProcess,
   isSilent,
 } from '../report-queries.js';
@@ -18,10 +18,7 @@ import type { Problem } from './rule.interface.js';
 const STABLE_TERM_MS = 30_000;
 /** A process that has made calls for this long is likely to get more of them. */
 const BUSY_AFTER_MS = 2_000;
-const SHUTDOWN_REMEDY =
-  'It shut down before the release, so check whether the work has stopped halfway. Increase `drainMs`, and release ' +
-  'locks from `acquire()` in a shutdown hook.';
-const PAUSE_REMEDY =
+export const PAUSE_REMEDY =
   'Look for code that blocks its event loop, such as a large `JSON.parse` or a synchronous call. If there is none, ' +
   'the machine was paused or has too little CPU time.';
 
@@ -76,38 +73,10 @@ function wasBusy({ activeMs, holding, waiting }: ProcessSnapshot): boolean {
   return holding.length + waiting.length > 0 || activeMs >= BUSY_AFTER_MS;
 }
 
-/** Finds processes that have lost locks, unless a loss of data in the backend explains that. */
-export function detectLostLocks({ backend, now, processes }: Snapshot): readonly Problem[] {
-  return processes.filter(isInSameNamespace).flatMap((report) => {
-    const { ageMs, id, lossCount, losses, process: processInfo } = report;
-    // The list may lack the counted losses, because it has a size limit and also contains forced releases.
-    const counted = losses.filter(({ reason }) => reason !== 'forced');
-    // A loss at the close is always the latest, and must not hide an earlier one with another cause.
-    const latest = counted.find(({ reason }) => reason !== 'closed') ?? counted[0];
-    if (lossCount === 0 || (latest !== undefined && isLostByBackend(latest))) return [];
-    const exampleText = latest === undefined ? '' : `, such as that on ${formatAsCode(latest.key)}`;
-    const name = formatProcessName(processInfo, processes);
-    const sentence = `${name} has lost ${formatCount(lossCount, 'lock')} within five minutes${exampleText}.`;
-    const cause =
-      latest?.reason === 'max-hold'
-        ? 'The work has outlasted `maxHoldMs`, so look for what it waits for.'
-        : report.pauses.count > 0
-          ? `It did not run for ${formatDuration(report.pauses.longestMs)}. ${PAUSE_REMEDY}`
-          : `Its leases were not renewed in time, so check its connection to ${backend}.`;
-    const remedy =
-      latest?.reason === 'closed'
-        ? SHUTDOWN_REMEDY
-        : `${cause} Two callers may have worked at the same time, so check what they wrote.`;
-    const since = now - ageMs - (counted.at(-1)?.agoMs ?? 0);
-    const agoMs = ageMs + (counted[0]?.agoMs ?? 0);
-    return { kind: 'lost-locks', severity: 'warning', subject: id, since, agoMs, sentence, remedy };
-  });
-}
-
 /** Finds processes that were paused or had a blocked event loop within the last five minutes, and lost no lock. */
 export function detectPauses({ processes }: Snapshot): readonly Problem[] {
   const paused = processes.filter(
-    (report) => isInSameNamespace(report) && report.pauses.count > 0 && report.lossCount === 0,
+    (report) => isInSameNamespace(report) && report.pauses.count > 0 && !hasLostLocks(report),
   );
   return paused.map(({ ageMs, id, process: processInfo, pauses }) => {
     const { count: times, lastAgoMs = 0, longestMs } = pauses;

@@ -2,6 +2,7 @@ import { beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { MemoryBackend } from '../../../../../lib/backends/memory/index.js';
 import { INTERNALS } from '../../../../../lib/core/api/internals.js';
 import { LockManager } from '../../../../../lib/core/index.js';
+import { mapOutcomes, sum } from '../../../../../lib/features/diagnostics/reports/operation-report.js';
 import {
   type ProcessReport,
   parseReport,
@@ -9,14 +10,12 @@ import {
   serializeReport,
 } from '../../../../../lib/features/diagnostics/reports/process-report.js';
 import { POLL_INTERVAL_MS, ProcessReporter } from '../../../../../lib/features/diagnostics/reports/process-reporter.js';
-import { jobOperations } from '../../../../../lib/features/jobs/records/job-operations.js';
 import { VERSION } from '../../../../../lib/utils/version.js';
 import { readPackageJson } from '../../../../support/repository/source.js';
 import { createRepeatableRandom } from '../../../../support/time/repeatable-random.js';
 import { VirtualClock } from '../../../../support/time/virtual-clock.js';
 
 const PROCESS = { application: 'shop', host: 'web-1', pid: 1, operation: undefined };
-jobOperations.add('Job.run');
 
 /** Reports as a LockService does, in virtual time. */
 class ReportingManager extends LockManager {
@@ -84,7 +83,7 @@ describe('the report of a process', () => {
       waiting: [{ key: 'b', operation: 'A.b', waiterCount: 1, heldKeys: ['a'], isLeaderCandidate: false }],
       holding: [{ key: 'a', operation: 'A.a', hasBody: true }],
     });
-    expect(second).toMatchObject({ waiting: [], holding: [{ key: 'b', operation: 'B.b' }], losses: [] });
+    expect(second).toMatchObject({ waiting: [], holding: [{ key: 'b', operation: 'B.b' }] });
     await close(locks, other);
   });
 
@@ -99,13 +98,15 @@ describe('the report of a process', () => {
     await close(locks, other);
   });
 
-  it('is deleted when the process has had no lock for a while', async () => {
+  it('keeps the calls of an idle process for five minutes', async () => {
     const locks = open();
     const lock = await locks.acquire('a');
     await clock.advance(4_000);
     expect(await reports()).toHaveLength(1);
     await lock.release();
     await clock.advance(10_000);
+    expect(await reports()).toMatchObject([{ state: 'idle', operations: [{ counts: { ran: [1] } }] }]);
+    await clock.advance(300_000);
     expect(await reports()).toEqual([]);
     await close(locks);
   });
@@ -118,8 +119,8 @@ describe('the report of a process', () => {
     await clock.advance(4_000);
     const [report] = await reports();
     expect(report).toMatchObject({
-      lossCount: 1,
-      losses: [{ key: 'a', operation: 'A.a', reason: 'lease-expired' }],
+      operations: [{ name: 'A.a', counts: { lost: [1] }, failures: [{ reason: 'lease-expired' }] }],
+      examples: [{ key: 'a' }],
       pauses: { count: 1 },
     });
     expect(report!.pauses.longestMs).toBeGreaterThan(11_000);
@@ -127,7 +128,7 @@ describe('the report of a process', () => {
     await close(locks);
   });
 
-  it('has at most 5,000 bytes and something of each list, and counts the rest', () => {
+  it('has at most 15,000 bytes and something of each list, and counts the rest', () => {
     const key = `${'"'.repeat(200)}🔒`;
     const entries = <T>(entry: T): T[] => Array.from({ length: 40 }, () => entry);
     const points = Array.from({ length: 30 }, () => 100_000);
@@ -139,29 +140,22 @@ describe('the report of a process', () => {
       leaderFailures: [],
       waiting: entries({ key, waitingMs: 1, waiterCount: 1, heldKeys: [key], isLeaderCandidate: false }),
       holding: entries({ key, heldMs: 1, hasBody: true, isLeader: false }),
-      refusals: entries({ key, count: 1, firstAgoMs: 1, lastAgoMs: 1 }),
-      omitted: { waiting: 1, holding: 2, refusals: 3 },
-      activity: { held: points, waiting: points, refused: points, failed: points, lost: points, newestAgoMs: 9_999 },
-      losses: entries({
-        key,
-        operation: undefined,
-        reason: 'lease-expired',
-        agoMs: 1,
-        lateMs: 1,
-        unconfirmedMs: 1,
-      } as const),
-      lossCount: 40,
+      examples: entries({ operation: 'A.a', outcome: 'busy', key, count: 1, firstAgoMs: 1, lastAgoMs: 1 } as const),
+      omitted: { waiting: 1, holding: 2 },
+      operations: Array.from({ length: 100 }, (_, index) => ({
+        name: `${'🔒'.repeat(99)}${index}`,
+        counts: mapOutcomes(() => points),
+        failures: [{ outcome: 'failed', message: '\0'.repeat(400), agoMs: 1 }],
+      })),
+      bucketAgeMs: 9_999,
       activeMs: 0,
       pauses: { count: 0, longestMs: 0 },
     });
-    expect(Buffer.byteLength(text)).toBeLessThanOrEqual(5_000);
-    const { holding, losses, omitted, refusals, waiting } = parseReport(text)!;
-    for (const list of [holding, losses, refusals, waiting]) expect(list.length).toBeGreaterThan(0);
-    expect(omitted).toEqual({
-      waiting: 41 - waiting.length,
-      holding: 42 - holding.length,
-      refusals: 43 - refusals.length,
-    });
+    expect(Buffer.byteLength(text)).toBeLessThanOrEqual(15_000);
+    const { examples, holding, omitted, operations, waiting } = parseReport(text)!;
+    for (const list of [examples, holding, waiting]) expect(list.length).toBeGreaterThan(0);
+    expect(omitted).toEqual({ waiting: 41 - waiting.length, holding: 42 - holding.length });
+    expect(sum(operations.map(({ counts }) => sum(counts.failed)))).toBe(100 * sum(points));
   });
 
   it('lists refused keys and leaders before older holds, and counts what it leaves out', async () => {
@@ -180,38 +174,30 @@ describe('the report of a process', () => {
       { key: 'leader', isLeader: true },
       { key: 'old:0', isLeader: false },
     ]);
-    expect(holder).toMatchObject({ omitted: { holding: 102 - holder!.holding.length }, activity: { held: [102] } });
-    expect(waiter).toMatchObject({ omitted: { waiting: 50 - waiter!.waiting.length }, activity: { waiting: [50] } });
+    expect(holder).toMatchObject({ omitted: { holding: 102 - holder!.holding.length } });
+    expect(waiter).toMatchObject({ omitted: { waiting: 50 - waiter!.waiting.length } });
     await close(other, locks);
   });
 
-  it('has the figures of the last five minutes in buckets of ten seconds', async () => {
+  it('counts the calls of the last five minutes in buckets of ten seconds', async () => {
     const locks = open();
     await locks.acquire('a');
     await locks.acquire('b', { maxHoldMs: 25_000 });
     await clock.advance(11_000);
-    await Promise.all([locks.tryAcquire('a'), locks.tryAcquire('a'), locks.tryAcquire('b')]);
-    void locks.acquire('a', { waitMs: Infinity }).catch(() => undefined);
+    await Promise.all([locks.tryAcquire('a'), locks.tryAcquire('a'), locks.run('c', () => undefined)]);
     await clock.advance(24_000);
     const [report] = await readReports(memory.records);
-    expect(report!.activity).toEqual({
-      held: [2, 2, 1, 1],
-      waiting: [0, 1, 1, 1],
-      refused: [0, 3, 0, 0],
-      failed: [0, 0, 0, 0],
-      lost: [0, 0, 1, 0],
-      newestAgoMs: 5_000 - report!.ageMs,
-    });
+    expect(report!.operations[0]!.counts).toEqual({ ran: [0, 0, 1], busy: [0, 0, 2], lost: [0, 1] });
+    expect(report!.bucketAgeMs).toBe(5_000 - report!.ageMs);
     await clock.advance(300_000);
-    const [ones, zeros] = [1, 0].map((value) => Array.from({ length: 30 }, () => value));
-    expect(await reports()).toMatchObject([{ activity: { held: ones, refused: zeros, lost: zeros } }]);
+    expect(await reports()).toMatchObject([{ operations: [], examples: [] }]);
     await close(locks);
   });
 
   it('is read with its ID and version, and the reader learns of other formats', async () => {
     const locks = open();
     await locks.acquire('a');
-    await memory.records.write('report/new', { value: '{"format":2}', ttlMs: 30_000 }, undefined);
+    await memory.records.write('report/new', { value: '{"format":3}', ttlMs: 30_000 }, undefined);
     await clock.advance(3_000);
     const onUnreadable = jest.fn();
     const [first] = await readReports(memory.records, { onUnreadable });
@@ -232,43 +218,6 @@ async function openBehindHolder(): Promise<[ReportingManager, LockManager]> {
 }
 
 describe('the refusals in a report', () => {
-  it('include calls that try once, wait briefly, or are aborted while they wait', async () => {
-    const [locks, holder] = await openBehindHolder();
-    await locks.tryAcquire('a');
-    const controller = new AbortController();
-    void locks.acquire('a', { waitMs: 200 }).catch(() => undefined);
-    void locks.acquire('a', { signal: controller.signal, operation: 'A.a' }).catch(() => undefined);
-    await clock.advance(800);
-    controller.abort();
-    await clock.advance(2_200);
-    expect(await reports()).toMatchObject([
-      { refusals: [{ key: 'a', operation: 'A.a', count: 3, firstAgoMs: 3_000, lastAgoMs: 2_200 }] },
-    ]);
-    await close(locks, holder);
-  });
-
-  it('leave out skipped jobs, internal keys, reservations, removed waiters and leader candidates', async () => {
-    const [locks, holder] = await openBehindHolder();
-    await locks.tryAcquire('a', { operation: 'Job.run' });
-    await locks.reserve('a', { ttlMs: 1_000 });
-    for (const manager of [holder, locks]) {
-      void manager[INTERNALS].run('nestjs-locked:a', { waitMs: 0 }, () => never).catch(() => undefined);
-    }
-    await clock.advance(500);
-    const removed = locks.acquire('a').catch((error: unknown) => error);
-    await holder.forceRelease('a', (await holder.inspect('a')).waiters[0]!);
-    await clock.advance(500);
-    expect(await removed).toMatchObject({ reason: 'forced' });
-    const controller = new AbortController();
-    const candidate = locks.runAsLeader('a', () => never, { signal: controller.signal });
-    await clock.advance(500);
-    controller.abort();
-    await candidate;
-    await clock.advance(2_000);
-    expect(await reports()).toMatchObject([{ refusals: [], activity: { refused: [0] } }]);
-    await close(locks, holder);
-  });
-
   it('cause a report every three seconds while a key is refused all the time', async () => {
     const [locks, holder] = await openBehindHolder();
     const write = jest.spyOn(memory.records, 'write');
@@ -289,7 +238,7 @@ describe('the refusals in a report', () => {
     for (const quietMs of [59_000, 61_000, 295_000]) {
       await locks.tryAcquire('a');
       await clock.advance(quietMs);
-      counts.push((await reports())[0]!.refusals[0]!.count);
+      counts.push((await reports())[0]!.examples[0]!.count);
     }
     expect(counts).toEqual([1, 2, 1]);
     await clock.advance(15_000);
@@ -306,23 +255,15 @@ describe('the refusals in a report', () => {
       await locks.tryAcquire('a');
       await clock.advance(POLL_INTERVAL_MS);
     }
-    const { refusals } = locks.reporter['history'];
-    const take = jest.spyOn(refusals, 'take');
-    for (let round = 0; round < 10; round += 1) {
-      for (let index = 0; index < 10_000; index += 1)
-        refusals.record(`${round}:${index}`, undefined, clock.now(), false);
-      await clock.advance(POLL_INTERVAL_MS);
-    }
-    expect(take.mock.results[0]!.value).toMatchObject({ overflowCount: 9_000 });
+    const counter = locks.reporter['calls'];
+    const request = { operation: undefined, waitMs: 0, isLeader: false };
+    for (let index = 0; index < 100_000; index += 1)
+      counter.onCallEnded({ request, key: `${index}` }, { type: 'refused' });
     await clock.advance(3_000);
     const [report] = await reports();
-    expect(report!.refusals[0]).toMatchObject({ key: 'a', count: 2 });
-    expect(report!.refusals.length + report!.omitted.refusals).toBe(100_001);
-    expect(report!.activity.refused).toEqual([100_002]);
-    await clock.advance(300_000);
-    await locks.tryAcquire('a');
-    await clock.advance(3_000);
-    expect(await reports()).toMatchObject([{ refusals: [{ key: 'a' }], omitted: { refusals: 0 } }]);
+    expect(report!.examples[0]).toMatchObject({ key: 'a', count: 2 });
+    expect(report!.operations).toMatchObject([{ counts: { busy: [100_002] } }]);
+    expect(counter.toReport().examples).toHaveLength(1_000);
     await close(locks, holder);
   });
 });

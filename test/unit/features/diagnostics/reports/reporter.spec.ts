@@ -32,7 +32,7 @@ describe('the report of a process', () => {
     return { locks, look };
   }
 
-  it('is one, even if its deletion has failed', async () => {
+  it('is one, even if its last write has failed', async () => {
     const world = new TestCluster();
     const { locks, look } = await idle(world);
     jest.spyOn(world.memory.records, 'write').mockRejectedValueOnce(new Error('connection reset'));
@@ -42,7 +42,7 @@ describe('the report of a process', () => {
     expect(await readReports(world.memory.records)).toHaveLength(1);
   });
 
-  it('is deleted, even if the response to its last write was lost', async () => {
+  it('says that the process has stopped, even if the response to its last write was lost', async () => {
     const world = new TestCluster();
     const { locks, look } = await idle(world);
     const { records } = world.memory;
@@ -56,7 +56,7 @@ describe('the report of a process', () => {
     expect(await readReports(records)).toMatchObject([{ holding: [{ key: 'k' }] }]);
     locks.reporter.onStopping();
     await flushPromises();
-    expect(await readReports(records)).toEqual([]);
+    expect(await readReports(records)).toMatchObject([{ state: 'stopped' }]);
   });
 
   it('is ignored after its lifetime, even if the backend keeps its record for longer', async () => {
@@ -64,7 +64,7 @@ describe('the report of a process', () => {
     const { records } = world.memory;
     await records.write(
       'report/1',
-      { value: '{"format":1,"state":"working"}', ttlMs: 2 * REPORT_LIFETIME_MS.working },
+      { value: '{"format":2,"state":"working"}', ttlMs: 2 * REPORT_LIFETIME_MS.working },
       undefined,
     );
     expect(await readReports(records)).toHaveLength(1);
@@ -72,13 +72,13 @@ describe('the report of a process', () => {
     expect(await readReports(records)).toEqual([]);
   });
 
-  it('is deleted before the backend is closed', async () => {
+  it('is written before the backend is closed', async () => {
     const world = new TestCluster();
     const { locks, look } = await idle(world);
     const order: string[] = [];
     world.memory.records.write = async () => {
       await world.after(20);
-      order.push('deleted');
+      order.push('written');
       return { ok: true, version: undefined };
     };
     Object.assign(world.memory, { close: async () => void order.push('closed') });

@@ -1,23 +1,27 @@
 import { describe, expect, it } from '@jest/globals';
 import type { ProcessSnapshot } from '../../../../../lib/features/diagnostics/reports/process-report.js';
-import { diagnose } from '../../../../../lib/features/diagnostics/survey/diagnosis.js';
+import { diagnose as diagnoseSnapshot } from '../../../../../lib/features/diagnostics/survey/diagnosis.js';
 import type { Snapshot } from '../../../../../lib/features/diagnostics/survey/snapshot.interface.js';
-import { calm, holds, job, lost, NOW, process, queue, refused, run, waits } from './snapshots.js';
+import { sumOperations } from '../../../../../lib/features/diagnostics/survey/sum-operations.js';
+import { calls, calm, holds, job, NOW, process, queue, run, waits } from './snapshots.js';
+
+const diagnose = (snapshot: Snapshot) =>
+  diagnoseSnapshot({ ...snapshot, operations: sumOperations(snapshot.processes) });
 
 const blog = { process: { application: 'blog', host: 'web-4', pid: 1, operation: undefined } };
 const ship = waits('stock:3', 'Orders.ship', { heldKeys: ['order:7'] });
 const move = waits('order:7', 'Stock.move', { heldKeys: ['stock:3'] });
 
 /** web-1 holds a key for which nobody waits, and web-2 was refused four times. */
-function refusing(holder: Partial<ProcessSnapshot>, queueFacts = {}, refusal = refused('order:7', 4)): Snapshot {
+function refusing(holder: Partial<ProcessSnapshot>, queueFacts = {}, refusal = calls('busy', 'order:7', 4)): Snapshot {
   return {
     ...calm,
-    processes: [process('web-1', holder), process('web-2', { refusals: [refusal] })],
+    processes: [process('web-1', holder), process('web-2', refusal)],
     queues: [queue('order:7', { waiters: 0, waitingMs: 0, ...queueFacts })],
   };
 }
 const holding = (facts = {}): Partial<ProcessSnapshot> => ({ holding: [holds('order:7', 'Orders.ship', facts)] });
-const crowded = { omitted: { waiting: 0, holding: 900, refusals: 0 } };
+const crowded = { omitted: { waiting: 0, holding: 900 } };
 
 const incidents: readonly [name: string, now: Partial<Snapshot>, sentences: readonly string[]][] = [
   [
@@ -28,7 +32,7 @@ const incidents: readonly [name: string, now: Partial<Snapshot>, sentences: read
   ['a holder that had no room in its report', refusing(crowded), ['for 9 s, and 4 calls were refused.']],
   [
     'refusals that began before the hold',
-    refusing(holding(), {}, refused('order:7', 4, { firstAgoMs: 59_000 })),
+    refusing(holding(), {}, calls('busy', 'order:7', 4, { firstAgoMs: 59_000 })),
     ['4 calls were refused in the last 60 s.'],
   ],
   ['a key that tries to forge markup', { queues: [queue('a`b\u001b')] }, ['has held `a\\u{60}b\\u{1b}` for']],
@@ -115,13 +119,18 @@ const incidents: readonly [name: string, now: Partial<Snapshot>, sentences: read
   ],
   [
     'a blocked event loop',
-    { processes: [process('web-1'), process('web-2', { pauses: { count: 3, longestMs: 11_000 }, lossCount: 10 })] },
-    ['web-2 has lost 10 locks within five minutes.'],
+    {
+      processes: [
+        process('web-1'),
+        process('web-2', { pauses: { count: 3, longestMs: 11_000 }, ...calls('lost', 'a', 10) }),
+      ],
+    },
+    ['10 of 10 calls of `Orders.pay` (100 %) lost the lock within five minutes.'],
   ],
   [
     'a process that was cut off from the backend',
-    { processes: [process('web-1'), process('web-2', { losses: [lost('order:7')], lossCount: 12 })] },
-    ['web-2 has lost 12 locks within five minutes, such as that on `order:7`.'],
+    { processes: [process('web-1'), process('web-2', calls('lost', 'order:7', 12))] },
+    ['The last lost the lock 2 s ago on web-2, for keys such as `order:7`.'],
   ],
   [
     'a single skip that an old run has caused',
@@ -167,11 +176,9 @@ const incidents: readonly [name: string, now: Partial<Snapshot>, sentences: read
   [
     'a backend that restarted without its data',
     {
-      processes: ['web-1', 'web-2'].map((host) =>
-        process(host, { losses: [lost('order:7', { reason: 'not-found', unconfirmedMs: 3_000 })], lossCount: 1 }),
-      ),
+      processes: ['web-1', 'web-2'].map((host) => process(host, calls('lost', 'order:7', 1, { reason: 'forgotten' }))),
     },
-    ['Redis has forgotten 2 locks that were held, such as that on `order:7`.'],
+    ['Redis has forgotten locks that were held, such as that on `order:7`.', '2 of 2 calls of `Orders.pay`'],
   ],
   [
     'the same application with another prefix',
@@ -191,7 +198,7 @@ const healthy: readonly [name: string, now: Partial<Snapshot>][] = [
   ['refusals during minHoldMs', refusing({})],
   ['refusals of the key of a leader', refusing(holding({ isLeader: true }))],
   ['refusals of a reserved key', refusing(crowded, { isReserved: true })],
-  ['a refusal early in a long hold', refusing(holding(), {}, refused('order:7', 4, { lastAgoMs: 7_000 }))],
+  ['a refusal early in a long hold', refusing(holding(), {}, calls('busy', 'order:7', 4, { lastAgoMs: 7_000 }))],
   ['refusals by a claim that was only just seen', refusing(crowded, { observedMs: 0 })],
   [
     'the waiters and the latency of a process that has stopped',
@@ -247,7 +254,7 @@ const healthy: readonly [name: string, now: Partial<Snapshot>][] = [
       ],
     },
   ],
-  ['a lock that was freed by hand', { processes: [process('web-1', { losses: [lost('a', { reason: 'forced' })] })] }],
+  ['a lock that was freed by hand', { processes: [process('web-1', calls('lost', 'a', 1, { reason: 'forced' }))] }],
 ];
 
 const getSeverity = (now: Partial<Snapshot>): string | undefined => diagnose({ ...calm, ...now })[0]?.severity;
@@ -264,8 +271,8 @@ describe('the diagnosis', () => {
   });
 
   it.each<[string, (agoMs: number) => Partial<ProcessSnapshot>]>([
-    ['a lost lock', (agoMs) => ({ losses: [lost('a', { agoMs })], lossCount: 1 })],
-    ['a forgotten lock', (agoMs) => ({ losses: [lost('a', { agoMs, reason: 'not-found' })], lossCount: 1 })],
+    ['a lost lock', (agoMs) => calls('lost', 'a', 1, { lastAgoMs: agoMs })],
+    ['a forgotten lock', (agoMs) => calls('lost', 'a', 1, { lastAgoMs: agoMs, reason: 'forgotten' })],
     ['a failed leader', (agoMs) => ({ leaderFailures: [{ key: 'a', error: 'Error', ledMs: 1, agoMs }] })],
   ])('raises an alarm for %s for four minutes, even if the process has stopped since', (_name, getFacts) => {
     const getState = (agoMs: number): Partial<Snapshot> => ({
@@ -275,7 +282,7 @@ describe('the diagnosis', () => {
     expect(getSeverity(getState(240_000))).toBe('notice');
   });
 
-  const timedOut = (lastAgoMs: number) => refused('order:7', 4, { timeouts: { count: 3, lastAgoMs } });
+  const timedOut = (lastAgoMs: number) => calls('timedOut', 'order:7', 3, { lastAgoMs });
   const skipping = (ranMs: number) => [
     { job: 'import', key: 'import', count: 4, blockingRunId: 'abc', since: NOW - ranMs },
   ];
@@ -284,12 +291,12 @@ describe('the diagnosis', () => {
   it.each<[string, string | undefined, Partial<Snapshot>]>([
     ['timeouts behind short holds', 'warning', refusing(holding({ heldMs: 900 }), {}, timedOut(1_000))],
     ['timeouts behind a long hold', 'warning', refusing(holding(), {}, timedOut(1_000))],
-    ['timeouts a minute ago', undefined, refusing(holding({ heldMs: 900 }), {}, timedOut(59_000))],
+    ['timeouts a minute ago', 'notice', refusing(holding({ heldMs: 900 }), {}, timedOut(59_000))],
     ['refusals without a wait', 'notice', refusing(holding({ heldMs: 170_000 }))],
     [
       'refusals without a wait for minutes',
       'warning',
-      refusing(holding({ heldMs: 190_000 }), {}, refused('order:7', 1, { firstAgoMs: 0, lastAgoMs: 0 })),
+      refusing(holding({ heldMs: 190_000 }), {}, calls('busy', 'order:7', 1, { firstAgoMs: 0, lastAgoMs: 0 })),
     ],
     ['patient waiters', 'notice', { queues: [queue('order:7', { heldMs: 170_000 })] }],
     ['patient waiters for minutes', 'warning', { queues: [queue('order:7', { heldMs: 180_000, waitingMs: 180_000 })] }],
@@ -303,7 +310,7 @@ describe('the diagnosis', () => {
     [
       'a loss at maxHoldMs',
       'warning',
-      { processes: [process('web-1', { losses: [lost('a', { reason: 'max-hold' })], lossCount: 1 })] },
+      { processes: [process('web-1', calls('lost', 'a', 1, { reason: 'max-hold' }))] },
     ],
     ['a pause without a loss', 'notice', { processes: [process('web-1', { pauses: { count: 1, longestMs: 9_000 } })] }],
     ['a slow backend', 'notice', { processes: [process('web-1', { latencyMs: 800 })] }],
@@ -331,6 +338,16 @@ describe('the diagnosis', () => {
       sentence: expect.stringContaining('10 s, and 3 calls timed out.'),
     });
     expect(ofReservation).toMatchObject({ isHanging: false, remedy: expect.stringContaining('is reserved') });
+  });
+
+  it('names only the holder that hangs, but each operation that times out behind short holds of one key', () => {
+    const canceling = process('web-3', calls('timedOut', 'order:7', 2, { operation: 'Orders.cancel' }));
+    const diagnoseHold = (heldMs: number): unknown => {
+      const snapshot = refusing(holding({ heldMs }), {}, timedOut(0));
+      return diagnose({ ...snapshot, processes: [...snapshot.processes, canceling] });
+    };
+    expect(diagnoseHold(9_000)).toMatchObject([{ kind: 'long-hold', keys: ['order:7'] }]);
+    expect(diagnoseHold(900)).toMatchObject([{ operation: 'Orders.pay' }, { operation: 'Orders.cancel' }]);
   });
 
   it('offers the key of a job only if the run that causes the skips holds it', () => {

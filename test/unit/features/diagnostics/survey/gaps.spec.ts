@@ -2,7 +2,7 @@ import { expect, it } from '@jest/globals';
 import { diagnose } from '../../../../../lib/features/diagnostics/survey/diagnosis.js';
 import { type Coverage, findGaps } from '../../../../../lib/features/diagnostics/survey/gaps.js';
 import type { Snapshot } from '../../../../../lib/features/diagnostics/survey/snapshot.interface.js';
-import { calm, holds, process } from './snapshots.js';
+import { calm, process } from './snapshots.js';
 
 const read = { isCurrent: true, error: undefined };
 const complete: Coverage = {
@@ -16,7 +16,6 @@ const complete: Coverage = {
   unreportedKeys: [],
   isOutsideOfApplication: false,
 };
-const omitted = { waiting: 0, holding: 0, refusals: 9 };
 const elsewhere = { processes: [process('web-1', { namespace: 'prefix shop' })] };
 
 it.each<[name: string, snapshot: Partial<Snapshot>, coverage: Partial<Coverage>, kinds: string[]]>([
@@ -29,9 +28,7 @@ it.each<[name: string, snapshot: Partial<Snapshot>, coverage: Partial<Coverage>,
   ['an unreadable job', { unreadableJobCount: 1 }, {}, ['unreadable']],
   ['an unreadable report', {}, { unreadableReportCount: 1 }, ['unreadable']],
   ['a holder without a report', {}, { unreportedKeys: ['a'] }, ['unreported']],
-  ['omitted waiters', { processes: [process('a', { omitted: { ...omitted, waiting: 1 } })] }, {}, ['omitted']],
-  ['omitted refusals', { processes: [process('a', { omitted, holding: [holds('a', 'A.b')] })] }, {}, ['omitted']],
-  ['no omitted refusals without a long hold', { processes: [process('a', { omitted })] }, {}, []],
+  ['omitted waiters', { processes: [process('a', { omitted: { waiting: 1, holding: 0 } })] }, {}, ['omitted']],
   ['another namespace to the command line', elsewhere, { isOutsideOfApplication: true }, ['other-namespace']],
   ['no other namespace to an idle application', elsewhere, {}, []],
 ])('the gaps name %s', (_name, facts, coverage, kinds) => {

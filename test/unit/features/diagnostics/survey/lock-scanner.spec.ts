@@ -10,7 +10,7 @@ import type { ViewModel } from '../../../../../lib/features/diagnostics/survey/s
 import { buildVerdict } from '../../../../../lib/features/diagnostics/survey/views.js';
 import { advanceSeconds, freezeTime } from '../../../../support/applications/apps.js';
 import { trackPromise } from '../../../../support/backends/test-cluster.js';
-import { holds, process, refused } from './snapshots.js';
+import { calls, holds, process } from './snapshots.js';
 
 let backend: MemoryBackend;
 let locks: LockManager;
@@ -100,7 +100,7 @@ describe('the view model', () => {
     const holding = [holds('leader', 'A.b', { isLeader: true }), holds('long', 'A.b'), holds('z', 'A.b')];
     const facts = {
       holding: [...holding, holds('short', 'A.b', { heldMs: 9 })],
-      refusals: [refused('z', 5, { timeouts: { count: 1, lastAgoMs: 0 } })],
+      ...calls('timedOut', 'z', 5, { lastAgoMs: 0 }),
     };
     await report(facts);
     const { findings, keys, state } = await viewAfter(0);
@@ -130,13 +130,12 @@ describe('the view model', () => {
     expect(jobs.rows[0]?.runs.map(({ outcome }) => outcome)).toEqual(['crashed', 'completed', 'failed']);
   });
 
-  it('aligns the figures of a report, and continues a level until the next report', async () => {
-    await report({
-      activity: { held: [1, 2], waiting: [0, 0], refused: [3, 4], failed: [0, 0], lost: [0, 0], newestAgoMs: 9_000 },
-    });
-    const { figures } = await viewAfter(2);
-    expect([figures.held.value, figures.held.points.slice(-4)]).toEqual([2, [0, 1, 2, 2]]);
-    expect([figures.refused.value, figures.refused.points.slice(-4)]).toEqual([7, [0, 3, 4, 0]]);
+  it('aligns the buckets of a report with the present, and drops those that have become too old', async () => {
+    const busy = [4, 3, ...Array.from({ length: 27 }, () => 0), 9];
+    await report({ operations: [{ name: 'A.b', counts: { busy }, failures: [] }], bucketAgeMs: 9_000 });
+    const { figures, operations } = await viewAfter(2);
+    expect([figures.busy.value, figures.busy.points.slice(-4)]).toEqual([7, [0, 3, 4, 0]]);
+    expect(operations).toMatchObject([{ operation: 'A.b', totals: { busy: 7 } }]);
   });
 });
 

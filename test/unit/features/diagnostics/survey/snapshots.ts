@@ -1,8 +1,7 @@
+import type { KeyExample } from '../../../../../lib/features/diagnostics/reports/operation-report.js';
 import type {
   HoldingCaller,
   ProcessSnapshot,
-  ReportedLoss,
-  ReportedRefusal,
   WaitingCaller,
 } from '../../../../../lib/features/diagnostics/reports/process-report.js';
 import type { JobSnapshot, RunSnapshot } from '../../../../../lib/features/diagnostics/survey/job-runs.js';
@@ -15,7 +14,9 @@ export const calm: Snapshot = {
   backend: 'redis',
   backendError: undefined,
   probeError: undefined,
+  unreadMs: 0,
   processes: [],
+  operations: [],
   queues: [],
   now: NOW,
   self: undefined,
@@ -34,14 +35,13 @@ export function process(host: string, facts: Partial<ProcessSnapshot> = {}): Pro
     process: { application: 'shop', host, pid: 1, operation: undefined },
     waiting: [],
     holding: [],
-    refusals: [],
-    omitted: { waiting: 0, holding: 0, refusals: 0 },
-    activity: { held: [], waiting: [], refused: [], failed: [], lost: [], newestAgoMs: 0 },
+    operations: [],
+    bucketAgeMs: 0,
+    examples: [],
+    omitted: { waiting: 0, holding: 0 },
     activeMs: 60_000,
     id: host,
     recordVersion: '1',
-    losses: [],
-    lossCount: 0,
     pauses: { count: 0, longestMs: 0 },
     latencyMs: 2,
     ageMs: 1_000,
@@ -56,18 +56,6 @@ export function waits(key: string, operation: string, facts: Partial<WaitingCall
 
 export function holds(key: string, operation: string, facts: Partial<HoldingCaller> = {}): HoldingCaller {
   return { key, operation, heldMs: 9_000, hasBody: true, isLeader: false, ...facts };
-}
-
-export function lost(key: string, facts: Partial<ReportedLoss> = {}): ReportedLoss {
-  return {
-    key,
-    operation: 'Orders.ship',
-    reason: 'lease-expired',
-    agoMs: 5_000,
-    lateMs: 0,
-    unconfirmedMs: 9_900,
-    ...facts,
-  };
 }
 
 /** The queue of a key that web-1 holds. */
@@ -100,9 +88,16 @@ export function run(day: number, outcome: RunSnapshot['outcome'], facts: Partial
   };
 }
 
-/** The last refusal came a second before the report. */
-export function refused(key: string, count: number, facts: Partial<ReportedRefusal> = {}): ReportedRefusal {
-  return { key, count, firstAgoMs: 8_000, lastAgoMs: 1_000, ...facts };
+/** Returns the part of a report that has these calls on one key. The last one ended a second before the report. */
+export function calls(
+  outcome: KeyExample['outcome'],
+  key: string,
+  count: number,
+  facts: Partial<KeyExample> = {},
+): Pick<ProcessSnapshot, 'operations' | 'examples'> {
+  const example = { operation: 'Orders.pay', outcome, key, count, firstAgoMs: 8_000, lastAgoMs: 1_000, ...facts };
+  const failures = outcome === 'busy' ? [] : [{ outcome, reason: example.reason, agoMs: example.lastAgoMs }];
+  return { operations: [{ name: example.operation, counts: { [outcome]: [count] }, failures }], examples: [example] };
 }
 
 export function job(runs: readonly RunSnapshot[], facts: Partial<JobSnapshot> = {}): JobSnapshot {

@@ -1,0 +1,115 @@
+import { beforeEach, describe, expect, it } from '@jest/globals';
+import { INTERNALS } from '../../../../../lib/core/api/internals.js';
+import { LockConfigError, LockManager, type RunOptions } from '../../../../../lib/core/index.js';
+import { CallCounter } from '../../../../../lib/features/diagnostics/reports/call-counter.js';
+import { OUTCOMES, sum } from '../../../../../lib/features/diagnostics/reports/operation-report.js';
+import { jobOperations } from '../../../../../lib/features/jobs/records/job-operations.js';
+import { TestCluster, trackPromise } from '../../../../support/backends/test-cluster.js';
+
+const hang = (): Promise<never> => new Promise(() => undefined);
+const done = (): void => undefined;
+const ignore = (): void => undefined;
+const operation = 'A.a';
+
+let world: TestCluster;
+let locks: LockManager;
+let network: ReturnType<TestCluster['process']>['network'];
+let counter: CallCounter;
+
+beforeEach(async () => {
+  world = new TestCluster();
+  ({ locks, network } = world.process());
+  counter = new CallCounter(world.clock);
+  locks[INTERNALS].addObserver(counter);
+  await world.process().locks.acquire('taken');
+});
+
+const run = (keys: string | string[], options: RunOptions, body: () => unknown = done): Promise<unknown> =>
+  locks.run(keys, { operation, ...options }, body);
+
+/** Returns one line for each call that was counted. */
+function listCalls(): string[] {
+  const lines = counter
+    .toReport()
+    .operations.flatMap(({ counts, name }) =>
+      OUTCOMES.flatMap((outcome) => Array.from({ length: sum(counts[outcome]) }, () => `${name} ${outcome}`)),
+    );
+  return lines.toSorted();
+}
+
+function abortAfter(delayMs: number): AbortSignal {
+  const controller = new AbortController();
+  void world.after(delayMs).then(() => controller.abort());
+  return controller.signal;
+}
+
+describe('a call is counted once', () => {
+  it.each<[string, string, () => Promise<unknown>]>([
+    ['with several keys', 'ran', () => run(['a', 'b'], {})],
+    ['that throws an error of the application', 'ran', () => run('a', {}, () => Promise.reject(new Error()))],
+    ['of acquire', 'ran', async () => (await locks.acquire('a', { operation })).release()],
+    ['of reserve', 'ran', () => locks.reserve(['a', 'b'], { operation, ttlMs: 1_000 })],
+    ['of a leader that stops', 'ran', () => locks.runAsLeader('a', done, { operation })],
+    ['that tries once', 'busy', () => run(['a', 'taken'], { waitMs: 0 })],
+    ['of tryAcquire', 'busy', () => locks.tryAcquire('taken', { operation })],
+    ['of reserve on a taken key', 'busy', () => locks.reserve('taken', { operation, ttlMs: 1_000 })],
+    [
+      'whose reservation has ended',
+      'busy',
+      () => locks.runWithReservation({ key: 'a', owner: 'o' }, { operation }, done),
+    ],
+    ['that is canceled soon', 'busy', () => run('taken', { signal: abortAfter(900) })],
+    ['of a candidate', 'busy', () => locks.runAsLeader('taken', hang, { operation, signal: abortAfter(9_000) })],
+    ['that gives up', 'timedOut', () => run(['a', 'taken'], { waitMs: 100 })],
+    ['that is canceled late', 'timedOut', () => run('taken', { signal: abortAfter(1_000) })],
+    ['that still hangs after it has lost two keys', 'lost', () => run(['a', 'b'], { maxHoldMs: 100 }, hang)],
+    ['that ignores its loss', 'lost', () => run('a', { maxHoldMs: 100, onLost: 'ignore' }, () => world.after(200))],
+    ['whose release shows the loss', 'lost', () => run('a', {}, () => world.dropQueue('a'))],
+    ['with an invalid key', 'failed', () => run('', {})],
+    ['of acquire with an invalid option', 'failed', () => locks.acquire('a', { operation, waitMs: -1 })],
+    ['that the backend fails', 'failed', () => ((network.fault = () => 'not sent'), run('a', { waitMs: 100 }))],
+    [
+      'of reserve that the backend fails',
+      'failed',
+      () => ((network.fault = () => 'not sent'), locks.reserve('a', { operation, ttlMs: 1_000 })),
+    ],
+    [
+      'that wraps an error of this package',
+      'failed',
+      () => run('a', {}, () => Promise.reject(new Error('wrapped', { cause: new LockConfigError('refused') }))),
+    ],
+  ])('%s, as %s', async (_name, outcome, call) => {
+    void trackPromise(call());
+    await world.clock.advance(30_000);
+    expect(listCalls()).toEqual([`A.a ${outcome}`]);
+  });
+
+  it.each<[string, string, RunOptions]>([
+    ['taken', 'busy', { waitMs: 0 }],
+    ['a', 'failed', {}],
+  ])('if its error for the key %s passes through an outer call', async (key, outcome, options) => {
+    await run('a', { operation: 'Outer.a' }, () => run(key, options)).catch(ignore);
+    expect(listCalls()).toEqual([`A.a ${outcome}`, 'Outer.a ran']);
+  });
+});
+
+it('the rows are bounded, and no call is left out', async () => {
+  await locks.run('a', done);
+  for (let index = 0; index < 500; index += 1) await run('a', { operation: `Order.${index}` });
+  const { operations } = counter.toReport();
+  expect([operations.length, listCalls().length]).toEqual([101, 501]);
+  expect(listCalls()).toContain('(unnamed) ran');
+  expect(operations[0]).toMatchObject({ name: '(others)', counts: { ran: [401] } });
+});
+
+it('each operation keeps an example beside thousands of refused keys, but a skipped job has none', async () => {
+  jobOperations.add('Job.run');
+  await locks.tryAcquire('taken', { operation: 'Job.run' });
+  await locks.tryAcquire('taken', { operation });
+  await world.clock.advance(1_000);
+  const request = { operation: 'Flood.run', waitMs: 0, isLeader: false };
+  for (let index = 0; index < 5_000; index += 1) counter.onCallEnded({ request, key: `${index}` }, { type: 'refused' });
+  const operations = counter.toReport().examples.map((example) => example.operation);
+  expect(operations.slice(0, 2)).toContain(operation);
+  expect(operations).not.toContain('Job.run');
+});
