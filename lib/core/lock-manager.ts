@@ -7,7 +7,6 @@ import { TransientMap } from '../utils/transient-map.js';
 import {
   assertOptionsObject,
   isNonEmptyString,
-  isObject,
   type OptionRules,
   requireOption,
   STRING_RULE,
@@ -247,7 +246,11 @@ export class LockManager {
   reserve(keys: readonly string[], options: ReserveOptions): Promise<ReserveManyResult>;
   reserve(keys: LockKeys, options: ReserveOptions): Promise<ReserveResult | ReserveManyResult>;
   reserve(keys: LockKeys, options: ReserveOptions): Promise<ReserveResult | ReserveManyResult> {
-    return this.trackReservationCall(options, () => this.reservations.reserve(keys, options));
+    return this.trackReservationCall(
+      options,
+      () => this.reservations.reserve(keys, options),
+      ({ reserved }) => reserved,
+    );
   }
 
   /**
@@ -430,12 +433,16 @@ export class LockManager {
     }
   }
 
-  private async trackReservationCall<T>(options: ReservationCallOptions, send: () => Promise<T>): Promise<T> {
+  private async trackReservationCall<T>(
+    options: ReservationCallOptions,
+    send: () => Promise<T>,
+    hasSucceeded: (result: T) => boolean = Boolean,
+  ): Promise<T> {
     const call = TrackedCall.withoutRequest(this.runtime, options);
     try {
       const result = await send();
-      if (isObject(result) && 'reserved' in result && result.reserved === false) call.refuse();
-      else call.complete();
+      if (hasSucceeded(result)) call.complete();
+      else call.refuse();
       return result;
     } catch (error) {
       throw call.reject(error);

@@ -14,7 +14,7 @@ export interface Loss extends LossDetails {
  * | Type        | The call                                                                                    |
  * | ----------- | ------------------------------------------------------------------------------------------- |
  * | `completed` | has released its lock, or has made or changed a reservation. Its body may have thrown       |
- * | `refused`   | has returned that the key cannot be reserved                                                |
+ * | `refused`   | has got or found no reservation, or was aborted before it began                             |
  * | `aborted`   | has stopped waiting, because its signal has aborted                                         |
  * | `rejected`  | has thrown an error instead of getting its lock                                             |
  * | `failed`    | has got its lock, but its transaction has not begun, or this package has refused some work  |
@@ -46,10 +46,10 @@ export interface LeaderFailure {
 /**
  * Is told the outcomes of the calls of a lock manager, and the steps of its shutdown. The core keeps no history, and
  * does not judge an outcome. Unlike a listener of events, an observer is called in the middle of a state change, so it
- * must neither throw nor acquire or release a lock.
+ * must neither acquire nor release a lock.
  */
 export interface LockObserver {
-  /** Is called exactly once for each call, unless the call keeps its lock for ever. */
+  /** Is called once for each call. Only `failed` is repeated, if a lock has failures for a long time. */
   onCallEnded?(call: Call, result: CallResult): void;
   /** Is called for each key that is lost, before its call ends. A key with `minHoldMs` may outlast its call. */
   onLost?(loss: Loss): void;

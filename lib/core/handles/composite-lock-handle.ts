@@ -33,6 +33,10 @@ export class CompositeLockHandle extends LockHandle {
     return new Map(all.filter(([key]) => this.keys.includes(key)).toSorted(([a], [b]) => (a < b ? -1 : 1)));
   }
 
+  protected override get outerLock(): LockHandle | undefined {
+    return this.finishNestedCall && this.parts[0];
+  }
+
   getMaxHolders(key: string): number {
     return this.parts.find((part) => part.keys.includes(key))!.getMaxHolders(key);
   }

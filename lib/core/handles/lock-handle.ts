@@ -37,7 +37,7 @@ export abstract class LockHandle implements Lock, LockInternals {
   private abortController: AbortController | undefined = undefined;
   private endListeners: Set<(loss: LockLostError | undefined) => void> | undefined = undefined;
   private maxHoldTimer: Timer | undefined = undefined;
-  /** The call that has got this lock. A part of a CompositeLockHandle has none. */
+  /** The call that has got this lock. A part of a CompositeLockHandle has none, nor has the term of a leader. */
   private call: TrackedCall | undefined = undefined;
 
   constructor(protected readonly runtime: Runtime) {}
@@ -52,6 +52,11 @@ export abstract class LockHandle implements Lock, LockInternals {
   protected abstract checkRemainingLeaseMs(): number;
   /** Frees the key, and then calls `resolveRelease`. This method is also called for a lock that was lost. */
   protected abstract doRelease(): void;
+
+  /** The lock that this one has entered again, if any. */
+  protected get outerLock(): LockHandle | undefined {
+    return undefined;
+  }
 
   get [INTERNALS](): LockInternals {
     return this;
@@ -137,7 +142,7 @@ export abstract class LockHandle implements Lock, LockInternals {
   }
 
   recordFailure(error: unknown): void {
-    this.call?.recordFailure(error);
+    (this.call ?? this.outerLock?.call)?.fail(error);
   }
 
   recordBodyError(error: unknown): void {

@@ -91,8 +91,15 @@ export class Runtime {
     this.observers.push(observer);
   }
 
-  /** Calls `notify` with each observer. */
+  /** Calls `notify` with each observer. An observer that throws must not interrupt a state change. */
   notify(notify: (observer: LockObserver) => void): void {
-    for (const observer of this.observers) notify(observer);
+    for (const observer of this.observers) {
+      try {
+        notify(observer);
+      } catch (error) {
+        const message = error instanceof Error ? error.message : typeof error;
+        process.emitWarning(`an observer of locks threw: ${message}`, 'LockListenerWarning');
+      }
+    }
   }
 }

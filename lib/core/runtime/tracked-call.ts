@@ -5,21 +5,23 @@ import type { Runtime } from './runtime.js';
 
 type TrackedRequest = Call['request'] & Partial<Pick<LockRequest, 'signal'>>;
 
-const COMPLETED: CallResult = { type: 'completed' };
+/** A lock whose work keeps failing, such as that of a leader, reports another failure after this time. */
+const FAILURE_REPEAT_MS = 30_000;
 
 /** Tells the observers how one call has ended. Only its first ending counts. */
 export class TrackedCall implements Call {
-  private readonly startedAt: number;
-  /** What a release reports. It is undefined once the call has ended. */
-  private result: CallResult | undefined = COMPLETED;
+  /** Undefined if the call cannot be aborted, or was aborted before it began. */
+  private readonly startedAt: number | undefined;
+  private hasEnded = false;
+  private failedAt = Infinity;
+  private bodyError: unknown = undefined;
 
   constructor(
     private readonly runtime: Runtime,
     readonly request: TrackedRequest,
     readonly key: string | undefined,
   ) {
-    // Only an aborted call reports its wait, so the others need not read the clock.
-    this.startedAt = request.signal === undefined ? 0 : runtime.clock.now();
+    this.startedAt = request.signal?.aborted === false ? runtime.clock.now() : undefined;
   }
 
   /** Tracks a call that has no LockRequest: one about a reservation, or one whose arguments may be invalid. */
@@ -34,17 +36,20 @@ export class TrackedCall implements Call {
     return new TrackedCall(runtime, request, undefined);
   }
 
-  /** Records that this package has refused work under the lock. That counts even if the body catches the error. */
-  recordFailure(error: unknown): void {
-    if (this.result?.type === 'completed') this.result = { type: 'failed', error };
+  /** Reports that this package has refused work under the lock. The code may catch the error and continue. */
+  fail(error: unknown): void {
+    const now = this.runtime.clock.now();
+    if (this.hasEnded && now < this.failedAt + FAILURE_REPEAT_MS) return;
+    this.failedAt = now;
+    this.report({ type: 'failed', error });
   }
 
-  recordBodyError(bodyError: unknown): void {
-    if (this.result === COMPLETED) this.result = { type: 'completed', bodyError };
+  recordBodyError(error: unknown): void {
+    if (!this.hasEnded) this.bodyError = error;
   }
 
   complete(): void {
-    if (this.result !== undefined) this.end(this.result);
+    this.end({ type: 'completed', bodyError: this.bodyError });
   }
 
   lose(error: LockLostError): void {
@@ -58,15 +63,20 @@ export class TrackedCall implements Call {
   /** Ends the call with the error that its caller gets, and returns that error. */
   reject(error: unknown): unknown {
     const { signal } = this.request;
-    const isAborted = signal?.aborted === true && error === signal.reason;
-    if (isAborted) this.end({ type: 'aborted', reason: error, waitedMs: this.runtime.clock.now() - this.startedAt });
-    else this.end({ type: 'rejected', error });
+    if (signal?.aborted !== true || error !== signal.reason) this.end({ type: 'rejected', error });
+    else if (this.startedAt === undefined) this.refuse();
+    else this.end({ type: 'aborted', reason: error, waitedMs: this.runtime.clock.now() - this.startedAt });
     return error;
   }
 
   private end(result: CallResult): void {
-    if (this.result === undefined) return;
-    this.result = undefined;
+    this.failedAt = Infinity;
+    this.bodyError = undefined;
+    if (!this.hasEnded) this.report(result);
+  }
+
+  private report(result: CallResult): void {
+    this.hasEnded = true;
     this.runtime.notify((observer) => observer.onCallEnded?.(this, result));
   }
 }

@@ -148,8 +148,8 @@ describe('the page', () => {
     backend.hang();
     await page.getByText('Memory does not answer: no response within 2000 ms.').waitFor();
     expect(await page.getByRole('button').count()).toBe(0);
-    expect(await page.locator('tbody tr:not(.stale), .figure:not(.stale)').count()).toBe(0);
-    expect(await page.locator('#keys .stale').textContent()).toMatch(/as of \d+ s ago/);
+    expect(await page.locator('#keys tbody tr:not(.stale), .figure:not(.stale)').count()).toBe(0);
+    expect(await page.locator('#keys .stale').textContent()).toMatch(/\d+ s old/);
     for (const colorScheme of ['light', 'dark'] as const) {
       await page.emulateMedia({ colorScheme });
       await expectAccessible(page);

@@ -149,7 +149,7 @@ describe('the page of one of three replicas, and the command status', () => {
 
   incident('names a key on which calls time out, although each hold is short', async ({ replicas, says }) => {
     replicas[1]!.execute({ type: 'work', key: 'room:4', options: { waitMs: 1_000 }, holdMs: 500, intervalMs: 100 });
-    await says('timed out within five minutes', 'such as room:4');
+    await says('timed out in the last five minutes', 'Example key: room:4');
   });
 
   const otherPrefix = async ({ replicas, says, server }: Shop): Promise<void> => {

@@ -138,13 +138,13 @@ export function testFencedTransactions(start: StartServer): void {
     await runOwnTransaction(acquired).catch(() => acquired.release());
     expect(count('failed')).toBe(8);
 
-    // Only the release shows that this lock was taken away. It counts as a loss alone.
+    // Only the release shows that this lock was taken away. The call counts once.
     const forgetful = new BrokenBackend();
     forgetful.claim = () => ({ ...broken.claim(), withdraw: () => false });
     const unaware = new LockManager({ backend: forgetful });
     const countUnaware = countCalls(unaware);
     await expect(unaware.run('foreign', runOwnTransaction)).rejects.toMatchObject({ reason: 'fenced' });
-    expect([countUnaware('failed'), countUnaware('lost')]).toEqual([0, 1]);
+    expect([countUnaware('failed'), countUnaware('lost')]).toEqual([1, 0]);
     await unaware.close();
     await locks.close();
   });

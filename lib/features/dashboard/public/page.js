@@ -138,7 +138,8 @@ function renderState() {
   const { figures, findings, gaps, headline, jobs, keys, now, operations, processes, queue } = state;
   const problems = findings.filter(({ severity }) => severity !== 'notice');
   document.body.classList.remove('outdated', 'empty');
-  render('connection', span('live', 'Live'), ' ', createTime(now, formatTime(now)));
+  const connection = figures.ran.staleMs === undefined ? span('live', 'Live') : 'Not live';
+  render('connection', connection, ' ', createTime(now, formatTime(now)));
   const details = gaps.map(({ sentence }) => sentence);
   // Without this line, the gaps could be taken for the problems that the headline counts.
   if (details.length > 0 && problems.length > 0) details.unshift('Some things could not be checked:');
@@ -184,14 +185,9 @@ function buildFigure(name, title, { points, staleMs, value }) {
   return createElement(
     'div',
     { class: `card figure${staleMs === undefined ? '' : ' stale'}`, 'data-figure': name },
-    createElement(
-      'div',
-      { class: 'spread' },
-      createElement('h2', {}, title),
-      staleMs === undefined ? span('muted', 'last 5 min') : createAgeBadge(staleMs),
-    ),
+    createElement('div', { class: 'spread' }, createElement('h2', {}, title), span('muted', 'last 5 min')),
     span('', span('value', formatNumber(value)), value === 1 ? ' call' : ' calls'),
-    span('muted', peakText),
+    staleMs === undefined ? span('muted', peakText) : span('', createAgeBadge(staleMs, true)),
     plot,
     createElement('div', { class: 'spread axis', 'aria-hidden': 'true' }, span('', '5 min ago'), span('', 'now')),
   );
@@ -561,8 +557,9 @@ function createTime(at, text) {
   return createElement('time', { datetime: new Date(at).toISOString(), title: formatDateTime(at) }, text);
 }
 
-function createAgeBadge(staleMs) {
-  return span('badge age', `as of ${formatAge(staleMs)} ago`);
+/** @param isCount Counts are only partly old, because the replica that serves the page knows its own calls. */
+function createAgeBadge(staleMs, isCount) {
+  return span('badge age', `${isCount ? 'up to ' : ''}${formatAge(staleMs)} old`);
 }
 
 function createEmptyText(text) {
@@ -585,7 +582,7 @@ function createTable(items, getId, columns) {
     const row = createElement('tr', { role: 'row', 'data-id': getId(item) }, ...cells);
     if (item.staleMs === undefined) return row;
     row.className = 'stale';
-    cells[0].append(createAgeBadge(item.staleMs));
+    cells[0].append(createAgeBadge(item.staleMs, 'totals' in item));
     return row;
   });
   return createElement(

@@ -1,9 +1,9 @@
-import { INTERNAL_KEY_PREFIX } from '../../../core/api/keys.js';
+import { INTERNAL_KEY_PREFIX, MAX_KEY_BYTES } from '../../../core/api/keys.js';
 import type { Call, CallResult, LockObserver, Loss } from '../../../core/api/lock-observer.interface.js';
 import { isLockError } from '../../../errors/lock.error.js';
 import type { Clock } from '../../../utils/clock.js';
 import { jobOperations } from '../../jobs/records/job-operations.js';
-import { type Classification, classifyCall } from './classify-call.js';
+import { type Classification, classifyCall, type KnownErrors } from './classify-call.js';
 import { KeyExamples } from './key-examples.js';
 import {
   BUCKET_MS,
@@ -25,9 +25,13 @@ const MAX_NAME_LENGTH = 200;
 /** A process that has noticed a loss within this time was renewing its lease on time. */
 const MAX_ON_TIME_DELAY_MS = 1_000;
 
-/** The errors that have decided the outcome of a call, in any lock service. */
+// A call may pass on an error of another lock service, so all counters share these.
 const countedErrors = new WeakSet<object>();
-const isCounted = (error: object): boolean => countedErrors.has(error);
+const lossReasons = new WeakMap<object, Failure['reason']>();
+const KNOWN_ERRORS: KnownErrors = {
+  isCounted: (error) => countedErrors.has(error),
+  getLossReason: (error) => lossReasons.get(error),
+};
 
 /** The calls of one operation. See `OperationReport`. */
 interface Operation {
@@ -39,8 +43,6 @@ interface Operation {
 export class CallCounter implements LockObserver {
   private readonly operations = new Map<string, Operation>();
   private readonly examples = new KeyExamples();
-  /** The errors of the locks that the backend has forgotten. */
-  private readonly forgottenLocks = new WeakSet<object>();
   private bucketStartedAt: number;
   private calls = 0;
   private failedCalls = 0;
@@ -60,12 +62,13 @@ export class CallCounter implements LockObserver {
   }
 
   onLost({ error, lateMs }: Loss): void {
-    if (error.reason === 'not-found' && lateMs < MAX_ON_TIME_DELAY_MS) this.forgottenLocks.add(error);
+    const isForgotten = error.reason === 'not-found' && lateMs < MAX_ON_TIME_DELAY_MS;
+    lossReasons.set(error, isForgotten ? 'forgotten' : error.reason);
   }
 
   onCallEnded(call: Call, result: CallResult): void {
     const isTick = call.key?.startsWith(INTERNAL_KEY_PREFIX) === true;
-    const classified = classifyCall(call, result, isCounted);
+    const classified = classifyCall(call, result, KNOWN_ERRORS);
     // The method of a job may have a lock of its own. If the key of a tick is taken, another replica runs the tick.
     const name = this.findName(`${call.request.operation ?? UNNAMED_OPERATION}${isTick ? ' (tick)' : ''}`);
     const outcome = isTick && classified.outcome === 'timedOut' ? 'busy' : classified.outcome;
@@ -78,15 +81,17 @@ export class CallCounter implements LockObserver {
     if (outcome === 'ran') return;
 
     const now = this.clock.now();
-    const failure = outcome === 'busy' ? undefined : this.toFailure(classified);
+    const failure = outcome === 'busy' ? undefined : toFailure(classified);
+    const error = isLockError(classified.error) ? classified.error : undefined;
     if (failure !== undefined) {
+      if (error !== undefined) countedErrors.add(error);
       this.failedCalls += 1;
       operation.failures.set(`${failure.outcome} ${failure.reason}`, { failure, at: now });
     }
-    const key = (isLockError(classified.error) ? classified.error.key : undefined) ?? call.key;
+    const key = error?.key ?? call.key;
     // A skipped job has findings of its own, and a candidate for the leadership was not refused.
     const isExpected = outcome === 'busy' && (jobOperations.has(name) || call.request.isLeader);
-    if (key === undefined || isTick || isExpected) return;
+    if (key === undefined || key.length > MAX_KEY_BYTES || isTick || isExpected) return;
     this.examples.add({ operation: name, outcome, reason: failure?.reason, key }, now);
   }
 
@@ -130,11 +135,8 @@ export class CallCounter implements LockObserver {
     }
     return operation;
   }
+}
 
-  private toFailure({ error, ...classified }: Classification): Failure | undefined {
-    if (classified.outcome === 'ran' || classified.outcome === 'busy') return undefined;
-    if (!isLockError(error)) return classified;
-    countedErrors.add(error);
-    return this.forgottenLocks.has(error) ? { outcome: 'lost', reason: 'forgotten' } : classified;
-  }
+function toFailure({ error: _error, ...classified }: Classification): Failure | undefined {
+  return classified.outcome === 'ran' || classified.outcome === 'busy' ? undefined : classified;
 }

@@ -1,7 +1,7 @@
 import type { Call, CallResult } from '../../../core/api/lock-observer.interface.js';
 import { LockLostError } from '../../../errors/lock-lost.error.js';
 import { LockNotAcquiredError } from '../../../errors/lock-not-acquired.error.js';
-import { isLockError } from '../../../errors/lock.error.js';
+import { isLockError, type LockError } from '../../../errors/lock.error.js';
 import { getMessageWithoutDocsLink, maskUserInfo } from '../../../errors/messages.js';
 import type { Failure } from './operation-report.js';
 
@@ -17,48 +17,61 @@ export type Classification = (Failure | { readonly outcome: 'ran' } | { readonly
 };
 
 const RAN: Classification = { outcome: 'ran' };
+const BUSY: Classification = { outcome: 'busy' };
 
-/**
- * Decides the outcome of a call. See `Outcome`.
- *
- * @param isCounted Returns whether an error has decided the outcome of another call. The error of a nested call does
- * not count again for the calls that pass it on.
- */
-export function classifyCall(
-  { request }: Call,
-  result: CallResult,
-  isCounted: (error: object) => boolean,
-): Classification {
+/** What is known about errors from earlier calls and losses. */
+export interface KnownErrors {
+  /** Returns whether the error has decided the outcome of another call, so that it must not count again. */
+  isCounted(error: object): boolean;
+  /**
+   * Returns why a lock was lost, or undefined if the error is not that of a lost lock. A leader is told to stop with a
+   * LockLostError, although its key is still held.
+   */
+  getLossReason(error: object): Failure['reason'];
+}
+
+/** Decides the outcome of a call. See `Outcome`. */
+export function classifyCall({ request }: Call, result: CallResult, known: KnownErrors): Classification {
   switch (result.type) {
     case 'completed': {
       if (result.bodyError === undefined) return RAN;
-      const errors = listCauses(result.bodyError).filter(isLockError);
+      const errors = listLockErrors(result.bodyError);
       const [error] = errors;
-      return error === undefined || error.code === 'LOCK_NOT_ACQUIRED' || errors.some(isCounted) ? RAN : fail(error);
+      return error === undefined || isAboutOtherCall(error) || errors.some(known.isCounted) ? RAN : fail(error);
     }
     case 'refused':
-      return { outcome: 'busy' };
+      return BUSY;
     case 'aborted': {
       const isTimeout = isTimeoutError(result.reason) || result.waitedMs >= MIN_ABORTED_WAIT_MS;
       // A candidate for the leadership expects to wait until it is told to stop.
-      return { outcome: isTimeout && !request.isLeader ? 'timedOut' : 'busy' };
+      return isTimeout && !request.isLeader ? { outcome: 'timedOut' } : BUSY;
     }
     case 'lost':
-      return { outcome: 'lost', reason: result.error.reason, error: result.error };
+      return findLoss(result.error, known) ?? RAN;
     case 'failed':
       return fail(result.error);
     case 'rejected':
-      return classifyError(result.error, request.waitMs);
+      return findLoss(result.error, known) ?? classifyRejection(result.error, request.waitMs);
   }
 }
 
-function classifyError(error: unknown, waitMs: number): Classification {
-  // A nested call fails with the loss of the outer lock.
-  if (error instanceof LockLostError) return { outcome: 'lost', reason: error.reason, error };
-  if (!(error instanceof LockNotAcquiredError)) return fail(error);
+/** A call whose lock was lost before its body began has the loss as the cause of its error. */
+function findLoss(error: unknown, known: KnownErrors): Classification | undefined {
+  const loss = listLockErrors(error).find((cause) => known.getLossReason(cause) !== undefined);
+  return loss && { outcome: 'lost', reason: known.getLossReason(loss), error: loss };
+}
+
+function classifyRejection(error: unknown, waitMs: number): Classification {
+  if (!(error instanceof LockNotAcquiredError))
+    return isLockError(error) && isAboutOtherCall(error) ? BUSY : fail(error);
   if (error.reason === 'forced') return { outcome: 'lost', reason: 'forced', error };
-  const hasWaited = waitMs > 0 && error.reason === 'busy';
-  return { outcome: hasWaited ? 'timedOut' : 'busy', error };
+  return waitMs > 0 && error.reason === 'busy' ? { outcome: 'timedOut', error } : { outcome: 'busy', error };
+}
+
+/** Returns whether an error only says that a nested call has found its key busy, or that a leader has to stop. */
+function isAboutOtherCall(error: LockError): boolean {
+  if (error instanceof LockLostError) return error.reason === 'closed' || error.reason === 'released';
+  return error.code === 'LOCK_NOT_ACQUIRED';
 }
 
 function fail(error: unknown): Classification {
@@ -66,14 +79,14 @@ function fail(error: unknown): Classification {
   return { outcome: 'failed', message, error };
 }
 
-/** Returns an error and its causes. It reads only plain properties, because an observer must not throw. */
-function listCauses(error: unknown): unknown[] {
+/** Returns the errors of this package among an error and its causes. It runs no getter of the application. */
+function listLockErrors(error: unknown): LockError[] {
   const causes: unknown[] = [];
   for (let cause = error; typeof cause === 'object' && cause !== null && causes.length < MAX_CAUSES;) {
     causes.push(cause);
     cause = Object.getOwnPropertyDescriptor(cause, 'cause')?.value;
   }
-  return causes;
+  return causes.filter(isLockError);
 }
 
 /** Returns whether the reason of an abort is that of `AbortSignal.timeout()`. */

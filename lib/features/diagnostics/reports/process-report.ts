@@ -81,6 +81,9 @@ export interface ProcessReport {
   readonly latencyMs?: number | undefined;
 }
 
+/** The `recordVersion` of a report that comes from its process directly, because the backend has refused it. */
+export const UNSENT_VERSION = 'unsent';
+
 /** The latest report of one process. */
 export interface ProcessSnapshot extends ProcessReport {
   /** The ID of the report, which stays the same while the process keeps reporting. */

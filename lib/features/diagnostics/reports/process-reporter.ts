@@ -17,6 +17,7 @@ import {
   type ProcessState,
   REPORT_LIFETIME_MS,
   REPORT_PREFIX,
+  UNSENT_VERSION,
   type WaitingCaller,
   serializeReport,
 } from './process-report.js';
@@ -146,7 +147,7 @@ export class ProcessReporter implements LockObserver {
     const { process: processInfo } = this.source;
     if (!this.hasLastWriteFailed || id === undefined || processInfo === undefined) return undefined;
     const report = this.createReport(processInfo, 'working');
-    return { ...report, id, recordVersion: 'unsent', ageMs: 0, isAgeUnknown: false, namespace: undefined };
+    return { ...report, id, recordVersion: UNSENT_VERSION, ageMs: 0, isAgeUnknown: false, namespace: undefined };
   }
 
   /** Detects a pause of the process, and updates the report if it is due. */

@@ -83,7 +83,11 @@ export function diagnose(snapshot: Snapshot): readonly Finding[] {
 
 function createFinding(problem: Problem, now: number): Finding {
   const { agoMs = 0, subject, since = now - agoMs, keys = [], isHanging = false, ...rest } = problem;
-  const id = `${rest.kind}:${subject ?? rest.job ?? rest.operation ?? JSON.stringify(keys.toSorted())}`;
+  // The kind of an operation's finding changes with its most frequent failure.
+  const id =
+    rest.operation === undefined
+      ? `${rest.kind}:${subject ?? rest.job ?? JSON.stringify(keys.toSorted())}`
+      : `operation:${rest.operation}`;
   const severity = agoMs < EVENT_ALARM_MS ? rest.severity : 'notice';
   return { id, ...rest, severity, since: Math.round(since), keys, isHanging };
 }

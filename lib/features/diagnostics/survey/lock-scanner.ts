@@ -84,6 +84,8 @@ export class LockScanner {
   keyList: KeyList = { keys: [], isTruncated: false };
   /** The listed keys, except those that were free when their queue was last read. */
   lockedKeys: readonly string[] = [];
+  /** The reports as they were last read. */
+  processes: readonly ProcessSnapshot[] = [];
   /** The cached queues, by key. */
   readonly queues = new Map<string, CachedQueue>();
   /** The most recent snapshots, oldest first. */
@@ -93,7 +95,6 @@ export class LockScanner {
   private readonly jobListing = new PeriodicRead(() => this.listJobs(), JOB_INTERVAL_FACTOR);
   /** The filters of the pages that have asked since the start of the last scan. */
   private readonly viewedPrefixes = new Set<string>();
-  private processes: readonly ProcessSnapshot[] = [];
   /** When the reports and the jobs were last read, by `performance.now()`. */
   private processesReadAt = performance.now();
   private jobsReadAt = performance.now();

@@ -2,7 +2,7 @@ import type { TickOutcome } from '../../../core/api/lock-event.interface.js';
 import type { ClaimInfo } from '../../../core/api/lock-info.js';
 import { TRAIL_LETTERS } from '../../jobs/records/job-record.js';
 import { addBuckets, BUCKET_COUNT, compareOperations, mapOutcomes, sum } from '../reports/operation-report.js';
-import type { ProcessSnapshot } from '../reports/process-report.js';
+import { type ProcessSnapshot, UNSENT_VERSION } from '../reports/process-report.js';
 import type { CachedQueue } from './cached-queue.js';
 import { compareSeverity } from './diagnosis.js';
 import { formatAsCode, formatCount, formatProcessName } from './format.js';
@@ -111,7 +111,8 @@ export function buildProcessRows(scanner: LockScanner): ProcessRow[] {
       state: isSilent({ ...report, ageMs: ageMs - unreadMs }) ? 'silent' : report.state,
       latencyMs,
       pauses,
-      staleMs: scanner.getStaleMs(),
+      // The report of this process is live, even if the backend has not stored it.
+      staleMs: report.recordVersion === UNSENT_VERSION ? undefined : scanner.getStaleMs(),
     };
   });
 }
@@ -211,7 +212,9 @@ export function buildQueueView(scanner: LockScanner, key: string): QueueView | u
 
 /** Describes a claim of the queue, with the help of the process reports. */
 export function buildCallerView(scanner: LockScanner, queue: CachedQueue, claim: ClaimInfo): CallerView {
-  const { processes } = scanner.snapshot;
+  // If the queue could not be read again, the hold may have ended, so its duration stays as it was.
+  const staleMs = scanner.getStaleMs(queue.readAt);
+  const processes = staleMs === undefined ? scanner.snapshot.processes : scanner.processes;
   const { heldSince, holders, key } = queue;
   const { leaseLeftMs, process: processInfo, reservation, since } = claim;
   const isHolder = holders.includes(claim);
@@ -221,10 +224,7 @@ export function buildCallerView(scanner: LockScanner, queue: CachedQueue, claim:
   const reported = isLock ? findReportedHolder(key, processInfo, processes) : undefined;
   const claimAgeMs = since && Date.now() - since.getTime();
   const ownDurationMs = isLock && claim === holders[0] ? Math.round(performance.now() - heldSince) : claimAgeMs;
-  const untilNowMs = reported?.heldMs ?? ownDurationMs;
-  // The hold may have ended since the last read.
-  const staleMs = scanner.getStaleMs(queue.readAt);
-  const durationMs = untilNowMs && Math.max(0, untilNowMs - (staleMs ?? 0));
+  const durationMs = reported?.heldMs ?? (ownDurationMs && Math.max(0, ownDurationMs - (staleMs ?? 0)));
   const isLeader = reported?.isLeader ?? false;
   const mayHang = (durationMs ?? 0) >= LONG_HOLD_MS || scanner.findingsByKey.get(key)?.isHanging === true;
   return {

@@ -22,17 +22,19 @@ export function detectUnavailableBackend({ backend, backendError, probeError }: 
   return [{ ...problem, kind: 'backend-refuses-locks', sentence, remedy }];
 }
 
-export function detectDataLoss({ backend, operations }: Snapshot): readonly Problem[] {
+export function detectDataLoss({ backend, now, operations }: Snapshot): readonly Problem[] {
   const losses = operations.flatMap(({ failures }) => failures).filter(({ reason }) => reason === 'forgotten');
   if (losses.length === 0) return [];
-  const example = operations.flatMap(({ examples }) => examples).find(({ reason }) => reason === 'forgotten');
+  const examples = operations.flatMap((operation) => operation.examples).filter(({ reason }) => reason === 'forgotten');
+  const [example] = examples;
   const exampleText = example === undefined ? '' : `, such as that on ${formatAsCode(example.key)}`;
   const sentence = `${capitalize(backend)} has forgotten locks that were held${exampleText}.`;
   const remedy =
     'It has restarted without its data, or deleted keys because its memory was full. Two callers may have worked ' +
     'at the same time, so check what they wrote. Let it save its data, and never evict keys.';
   const agoMs = Math.min(...losses.map((loss) => loss.agoMs));
-  return [{ kind: 'data-loss', severity: 'critical', subject: backend, agoMs, sentence, remedy }];
+  const since = now - examples.reduce((longestMs, { firstAgoMs }) => Math.max(longestMs, firstAgoMs), agoMs);
+  return [{ kind: 'data-loss', severity: 'critical', subject: backend, since, agoMs, sentence, remedy }];
 }
 
 /** Finds the slowest process. If its calls fail, that is a finding of its own. */

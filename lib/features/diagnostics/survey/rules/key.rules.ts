@@ -1,5 +1,6 @@
 import { formatDuration } from '../../../../errors/messages.js';
 import { BLOCKING_WARNING_MS } from '../../../jobs/records/job-record.js';
+import { sum } from '../../reports/operation-report.js';
 import { formatAsCode, formatCaller, formatCount } from '../format.js';
 import {
   countWaiters,
@@ -25,12 +26,12 @@ interface LongHold {
 interface BlockingHold extends LongHold {
   readonly effect: string;
   readonly hasTimeouts: boolean;
-  readonly hasBlockedForLong: boolean;
+  readonly mayHang: boolean;
 }
 
 /**
- * Finds the long holds that hold up callers, at most one for each operation. A single one is a warning if calls have
- * timed out on its key. Otherwise, it is a notice until it has blocked others for `BLOCKING_WARNING_MS`.
+ * Finds the long holds that hold up callers, and names the worst one of each operation. A hold is a warning if it is
+ * the main cause of timeouts, or has blocked others for `BLOCKING_WARNING_MS`. Otherwise it is a notice.
  */
 export function detectLongHolds(snapshot: Snapshot): readonly Problem[] {
   const refusalsByKey = sumRefusals(snapshot.operations);
@@ -42,25 +43,34 @@ export function detectLongHolds(snapshot: Snapshot): readonly Problem[] {
     if (hold === undefined || effect === undefined) continue;
     // Timeouts from before the hold are not its fault.
     const hasTimeouts = (refusals?.lastTimeoutAgoMs ?? Infinity) < Math.min(hold.heldMs, FAILED_CALLS_WARNING_MS);
-    const hasBlockedForLong = getBlockingMs(snapshot, hold, refusals) >= BLOCKING_WARNING_MS;
+    const mayHang =
+      (hasTimeouts && isMainCauseOfTimeouts(snapshot, queue.key)) ||
+      getBlockingMs(snapshot, hold, refusals) >= BLOCKING_WARNING_MS;
     const holds = holdsByOperation.get(getOperation(hold)) ?? [];
     holdsByOperation.set(getOperation(hold), holds);
-    holds.push({ ...hold, effect, hasTimeouts, hasBlockedForLong });
+    holds.push({ ...hold, effect, hasTimeouts, mayHang });
   }
-  const problems = [...holdsByOperation].flatMap(([operation, holds]): Problem | [] => {
-    const [worst, ...others] = holds.toSorted(
-      (a, b) => Number(b.hasBlockedForLong) - Number(a.hasBlockedForLong) || b.heldMs - a.heldMs,
-    );
-    if (worst === undefined) return [];
-    // Many long holds of one method show that it is slow, and not that one hangs. Its timeouts have their own finding.
-    const mayHang = worst.hasBlockedForLong || (worst.hasTimeouts && others.length === 0);
-    const problem = describeLongHold(snapshot, worst, mayHang);
-    if (others.length === 0) return problem;
-    const sentence = `${problem.sentence} Other keys that are held for long: ${others.length.toLocaleString('en')}.`;
-    const remedy = mayHang ? problem.remedy : 'Look for what these calls wait for, such as a slow service or query.';
-    return { ...problem, subject: operation ?? '', sentence, remedy };
+  const problems = [...holdsByOperation.values()].flatMap((holds) => {
+    const [worst, ...others] = holds.toSorted((a, b) => Number(b.mayHang) - Number(a.mayHang) || b.heldMs - a.heldMs);
+    return worst === undefined ? [] : describeLongHold(snapshot, worst, others.length);
   });
   return problems.toSorted((a, b) => (a.since ?? snapshot.now) - (b.since ?? snapshot.now));
+}
+
+/**
+ * Returns whether an operation times out mainly on this key, or on this and one other. If it times out on many keys,
+ * its holders are slow, and none of them hangs.
+ */
+function isMainCauseOfTimeouts({ operations }: Snapshot, key: string): boolean {
+  return operations.some(({ examples }) => {
+    const counts = new Map<string, number>();
+    for (const example of examples) {
+      if (example.outcome === 'timedOut' && example.lastAgoMs < FAILED_CALLS_WARNING_MS)
+        counts.set(example.key, (counts.get(example.key) ?? 0) + example.count);
+    }
+    const ownCount = counts.get(key) ?? 0;
+    return ownCount > 0 && sum([...counts.values()].map((count) => Math.min(count, ownCount))) <= 2 * ownCount;
+  });
 }
 
 function getOperation({ queue, reported }: LongHold): string | undefined {
@@ -111,8 +121,8 @@ function formatTimeouts({ timeoutCount }: Refusals): string {
   return `${formatCount(timeoutCount, 'call')} timed out`;
 }
 
-function describeLongHold({ now, processes }: Snapshot, hold: BlockingHold, mayHang: boolean): Problem {
-  const { effect, heldMs, queue, reported } = hold;
+function describeLongHold({ now, processes }: Snapshot, hold: BlockingHold, otherCount: number): Problem {
+  const { effect, hasTimeouts, heldMs, mayHang, queue, reported } = hold;
   const holder = formatCaller(getOperation(hold), queue.holderProcesses[0], processes);
   const [key, duration] = [formatAsCode(queue.key), formatDuration(heldMs)];
   const facts = { since: now - heldMs, keys: [queue.key], isHanging: mayHang && !reported?.isLeader };
@@ -120,18 +130,21 @@ function describeLongHold({ now, processes }: Snapshot, hold: BlockingHold, mayH
     reported?.hasBody === false
       ? `${holder} acquired ${key} ${duration} ago and has not released it, ${effect}.`
       : `${holder} has held ${key} for ${duration}, ${effect}.`;
+  const othersText = otherCount === 0 ? '' : ` Its operation has ${formatCount(otherCount, 'other long hold')}.`;
+  const remedy = getRemedy(reported, mayHang, hasTimeouts || otherCount > 0);
   return {
     kind: 'long-hold',
     severity: mayHang ? 'warning' : 'notice',
     ...facts,
-    sentence,
-    remedy: getRemedy(reported, mayHang),
+    sentence: sentence + othersText,
+    remedy,
   };
 }
 
-function getRemedy(holder: ReportedHolder | undefined, mayHang: boolean): string {
+function getRemedy(holder: ReportedHolder | undefined, mayHang: boolean, isSlow: boolean): string {
   if (holder?.isLeader)
     return 'It is a leader, which keeps its key for as long as it runs. Give the other callers another key.';
+  if (!mayHang && isSlow) return 'Look for what these calls wait for, such as a slow service or query.';
   if (!mayHang) return 'No call is failing because of it. If the work takes this long, nothing needs to be done.';
   if (holder?.hasBody === false)
     return 'If its code has ended, a release is missing: use `run()` or `await using`. Free the key to let the next caller go on.';

@@ -27,41 +27,57 @@ type Failure = OperationSummary['failures'][number];
 
 /** Finds one problem for each operation whose calls have timed out, have failed or have lost their locks. */
 export function detectFailingOperations(snapshot: Snapshot): readonly Problem[] {
+  const isBackendDown = (snapshot.backendError ?? snapshot.probeError) !== undefined;
+  // A backend that is down or has lost its data affects all operations, and has one finding of its own.
+  const isOwnProblem = ({ outcome, reason }: Failure): boolean =>
+    reason !== 'forgotten' && !(isBackendDown && outcome === 'failed');
   return snapshot.operations.flatMap((operation) => {
-    const failure = findWorstFailure(operation);
+    const failures = rankFailures(operation).filter(isOwnProblem);
+    const [failure] = failures;
     if (failure === undefined) return [];
     const { agoMs, outcome } = failure;
+    const severity = getSeverity(failure);
     const examples = operation.examples.filter((each) => each.outcome === outcome && each.reason === failure.reason);
     const recentExamples = examples.filter(({ lastAgoMs }) => lastAgoMs < agoMs + FAILED_CALLS_WARNING_MS);
     const keys = [...new Set(recentExamples.map(({ key }) => key))].slice(0, MAX_EXAMPLE_KEYS);
-    const firstAgoMs = Math.max(agoMs, (operation.counts[outcome].length - 1) * BUCKET_MS);
+    const current = failures.filter((each) => getSeverity(each) === severity);
+    const remedies = FAILURE_OUTCOMES.flatMap((each) => current.find((other) => other.outcome === each) ?? []).map(
+      (each) => getRemedy(snapshot, each, keys),
+    );
+    // The oldest bucket has ended at least this long ago.
+    const bucketAgoMs = (operation.counts[outcome].length - 2) * BUCKET_MS;
     return {
       kind: KINDS[outcome],
-      severity: getSeverity(failure),
+      severity,
       operation: operation.name,
-      since: snapshot.now - firstAgoMs,
-      sentence: `${describeShare(operation)} ${describeLatest(snapshot, failure, keys)}`,
-      remedy: getRemedy(snapshot, failure, keys),
+      since: snapshot.now - Math.max(agoMs, bucketAgoMs, ...examples.map(({ firstAgoMs }) => firstAgoMs)),
+      sentence: `${describeShare(operation)}${describeKeys(keys)} ${describeLatest(snapshot, failure)}`,
+      remedy: remedies.join(' '),
       keys,
       // A holder that hangs is the cause of the timeouts on its key.
-      isExplainedByKeys: outcome === 'timedOut',
+      isExplainedByKeys: current.every((each) => each.outcome === 'timedOut'),
     };
   });
 }
 
 /** Returns the severity of the failures of an operation, or undefined if it has none. */
 export function getOperationSeverity(operation: OperationSummary): Severity | undefined {
-  const failure = findWorstFailure(operation);
+  const [failure] = rankFailures(operation);
   return failure && getSeverity(failure);
 }
 
-/** A forced release is no failure. A loss at the close is always the latest, and must not hide an earlier one. */
-function findWorstFailure({ failures }: OperationSummary): Failure | undefined {
-  const rank = (failure: Failure): number =>
-    (getSeverity(failure) === 'notice' ? 10 : 0) +
-    2 * FAILURE_OUTCOMES.indexOf(failure.outcome) +
-    Number(failure.reason === 'closed');
-  return failures.filter(({ reason }) => reason !== 'forced').toSorted((a, b) => rank(a) - rank(b))[0];
+/**
+ * Sorts the warnings first, and then the frequent outcomes. A loss at the close is always the latest, and must not hide
+ * an earlier one. A forced release is no failure.
+ */
+function rankFailures({ failures, totals }: OperationSummary): Failure[] {
+  const isNotice = (failure: Failure): number => Number(getSeverity(failure) === 'notice');
+  const isAtClose = ({ reason }: Failure): number => Number(reason === 'closed');
+  return failures
+    .filter(({ reason }) => reason !== 'forced')
+    .toSorted(
+      (a, b) => isNotice(a) - isNotice(b) || totals[b.outcome] - totals[a.outcome] || isAtClose(a) - isAtClose(b),
+    );
 }
 
 /** A lost lock is a warning for longer, because somebody has to check what its call has written. */
@@ -76,21 +92,23 @@ function describeShare({ name, totals }: OperationSummary): string {
   const calls = `${formatCount(callCount, 'call')} ${GROUP_NAMES.get(name) ?? `of ${formatAsCode(name)}`}`;
   const share = `${failureCount.toLocaleString('en')} of ${calls} (${formatShare(failureCount / callCount)})`;
   const [only] = outcomes.length === 1 ? outcomes : [];
-  if (only !== undefined) return `${share} ${VERBS[only]} within five minutes.`;
+  if (only !== undefined) return `${share} ${VERBS[only]} in the last five minutes.`;
   const describe = (outcome: FailureOutcome): string => `${totals[outcome].toLocaleString('en')} ${VERBS[outcome]}`;
-  return `${share} did not succeed within five minutes: ${outcomes.map(describe).join(', ')}.`;
+  return `${share} did not succeed in the last five minutes: ${outcomes.map(describe).join(', ')}.`;
 }
 
 function formatShare(share: number): string {
-  return share < 0.01 ? 'less than 1 %' : `${Math.floor(100 * share + 1e-9)} %`;
+  return share < 0.01 ? 'less than 1 %' : `${Math.min(Math.round(100 * share), share < 1 ? 99 : 100)} %`;
 }
 
-function describeLatest({ processes }: Snapshot, failure: Failure, keys: readonly string[]): string {
-  const { agoMs, message, outcome, report } = failure;
+function describeKeys(keys: readonly string[]): string {
+  return keys.length === 0 ? '' : ` Example key${keys.length === 1 ? '' : 's'}: ${keys.map(formatAsCode).join(', ')}.`;
+}
+
+function describeLatest({ processes }: Snapshot, { agoMs, message, outcome, report }: Failure): string {
   const processName = formatProcessName(report.process, processes);
-  const keysText = keys.length === 0 ? '' : `, for keys such as ${keys.map(formatAsCode).join(', ')}`;
   const reasonText = message === undefined ? '' : `: ${formatReason(message)}`;
-  return `The last ${VERBS[outcome]} ${formatDuration(agoMs)} ago on ${processName}${keysText}${reasonText}.`;
+  return `The last one ${VERBS[outcome]} ${formatDuration(agoMs)} ago on ${processName}${reasonText}.`;
 }
 
 /** No remedy lets more callers in than the application has chosen. */
@@ -100,13 +118,13 @@ function getRemedy(
   keys: readonly string[],
 ): string {
   if (outcome === 'failed')
-    return `Follow the message. If it is about a request, check ${backend} or the database, and the connection to it.`;
+    return 'The message names the cause. If a server has failed a request, check that server and the connection to it.';
   if (outcome === 'timedOut') {
     const isReserved = (key: string): boolean => queues.some((queue) => queue.key === key && queue.isReserved);
     return keys.length > 0 && keys.every(isReserved)
       ? 'The key is reserved, so no caller gets it before the reservation is released or has expired.'
       : 'Their locked code did not run. Look for what the holders of these keys wait for, such as a slow service or ' +
-          'query. If they need that time, increase `waitMs`, or let the callers retry.';
+          'query. If they need that time, increase `waitMs`. If nobody holds the keys, check the backend.';
   }
   if (reason === 'closed') {
     return (
@@ -117,10 +135,8 @@ function getRemedy(
   const cause =
     reason === 'max-hold'
       ? 'The work has outlasted `maxHoldMs`, so look for what it waits for.'
-      : reason === 'forgotten'
-        ? `The locks were no longer stored in ${backend}.`
-        : report.pauses.count > 0
-          ? `The process did not run for ${formatDuration(report.pauses.longestMs)}. ${PAUSE_REMEDY}`
-          : `The leases were not renewed in time, so check the connection of that process to ${backend}.`;
+      : report.pauses.count > 0
+        ? `The process did not run for ${formatDuration(report.pauses.longestMs)}. ${PAUSE_REMEDY}`
+        : `The leases were not renewed in time, so check the connection of that process to ${backend}.`;
   return `${cause} Two callers may have worked at the same time, so check what they wrote.`;
 }

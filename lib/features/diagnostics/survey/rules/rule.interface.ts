@@ -6,7 +6,7 @@ export interface Problem
   extends
     Pick<Finding, 'kind' | 'severity' | 'sentence' | 'remedy' | 'job' | 'operation'>,
     Partial<Pick<Finding, 'keys' | 'isHanging'>> {
-  /** What tells the problem from others of its kind. The default is the job, the operation, or else the keys. */
+  /** What tells the problem from others of its kind. The default is the job, or else the keys. */
   readonly subject?: string;
   /** Whether the problem is left out if earlier ones have all of its keys. The default is true. */
   readonly isExplainedByKeys?: boolean;

@@ -1,6 +1,7 @@
-import { beforeEach, describe, expect, it } from '@jest/globals';
+import { once } from 'node:events';
+import { beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { INTERNALS } from '../../../../../lib/core/api/internals.js';
-import { LockConfigError, LockManager, type RunOptions } from '../../../../../lib/core/index.js';
+import { type Lock, LockConfigError, LockManager, type RunOptions } from '../../../../../lib/core/index.js';
 import { CallCounter } from '../../../../../lib/features/diagnostics/reports/call-counter.js';
 import { OUTCOMES, sum } from '../../../../../lib/features/diagnostics/reports/operation-report.js';
 import { jobOperations } from '../../../../../lib/features/jobs/records/job-operations.js';
@@ -58,6 +59,16 @@ describe('a call is counted once', () => {
       'busy',
       () => locks.runWithReservation({ key: 'a', owner: 'o' }, { operation }, done),
     ],
+    [
+      'that extends no reservation',
+      'busy',
+      () => locks.extendReservation({ key: 'a', owner: 'o' }, { operation, ttlMs: 1 }),
+    ],
+    [
+      'whose time was over before it began',
+      'busy',
+      () => run('a', { signal: AbortSignal.abort(new DOMException('', 'TimeoutError')) }),
+    ],
     ['that is canceled soon', 'busy', () => run('taken', { signal: abortAfter(900) })],
     ['of a candidate', 'busy', () => locks.runAsLeader('taken', hang, { operation, signal: abortAfter(9_000) })],
     ['that gives up', 'timedOut', () => run(['a', 'taken'], { waitMs: 100 })],
@@ -91,6 +102,48 @@ describe('a call is counted once', () => {
     await run('a', { operation: 'Outer.a' }, () => run(key, options)).catch(ignore);
     expect(listCalls()).toEqual([`A.a ${outcome}`, 'Outer.a ran']);
   });
+});
+
+it.each([false, true])('a leader that stops fails no call that it makes with reentrant: %s', async (reentrant) => {
+  const work = ({ signal }: Lock): Promise<unknown> =>
+    run(reentrant ? 'leader' : 'a', { reentrant }, () => once(signal, 'abort').then(() => signal.throwIfAborted()));
+  void trackPromise(locks.runAsLeader('leader', work, { operation: 'Leader.a', signal: abortAfter(1_000) }));
+  await world.clock.advance(2_000);
+  expect(listCalls()).toEqual(['A.a ran', 'Leader.a ran']);
+});
+
+it('a leader whose fence keeps failing counts at once, and again every half minute', async () => {
+  const work = async (lock: Lock): Promise<void> => {
+    for (let second = 0; second < 100; second += 1) {
+      lock[INTERNALS].recordFailure(new LockConfigError('refused'));
+      await world.after(1_000);
+    }
+  };
+  void trackPromise(locks.runAsLeader('leader', work, { operation }));
+  await world.clock.advance(29_000);
+  expect(listCalls()).toEqual(['A.a failed']);
+  await world.clock.advance(2_000);
+  expect(listCalls()).toEqual(['A.a failed', 'A.a failed']);
+});
+
+it('a lock that the backend forgets while its call waits for a second key is reported as forgotten', async () => {
+  const other = await world.process().locks.acquire('b');
+  void trackPromise(run(['a', 'b'], {}));
+  await world.clock.advance(0);
+  await world.dropQueue('a');
+  await world.clock.advance(9_000);
+  await other.release();
+  await world.clock.advance(1_000);
+  expect(counter.toReport().examples).toMatchObject([{ outcome: 'lost', reason: 'forgotten', key: 'a' }]);
+});
+
+it('an invalid key is not kept, and an error that cannot be described does not reach the caller', async () => {
+  await run('x'.repeat(90_000), {}).catch(ignore);
+  expect(counter.toReport().examples).toEqual([]);
+  const error = Object.assign(new LockConfigError(''), { message: {} });
+  const emitWarning = jest.spyOn(process, 'emitWarning').mockImplementation(ignore);
+  await expect(run('a', {}, () => Promise.reject(error))).rejects.toBe(error);
+  emitWarning.mockRestore();
 });
 
 it('the rows are bounded, and no call is left out', async () => {

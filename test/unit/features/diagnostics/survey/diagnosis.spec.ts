@@ -125,12 +125,12 @@ const incidents: readonly [name: string, now: Partial<Snapshot>, sentences: read
         process('web-2', { pauses: { count: 3, longestMs: 11_000 }, ...calls('lost', 'a', 10) }),
       ],
     },
-    ['10 of 10 calls of `Orders.pay` (100 %) lost the lock within five minutes.'],
+    ['10 of 10 calls of `Orders.pay` (100 %) lost the lock in the last five minutes.'],
   ],
   [
     'a process that was cut off from the backend',
     { processes: [process('web-1'), process('web-2', calls('lost', 'order:7', 12))] },
-    ['The last lost the lock 2 s ago on web-2, for keys such as `order:7`.'],
+    ['Example key: `order:7`. The last one lost the lock 2 s ago on web-2.'],
   ],
   [
     'a single skip that an old run has caused',
@@ -178,7 +178,7 @@ const incidents: readonly [name: string, now: Partial<Snapshot>, sentences: read
     {
       processes: ['web-1', 'web-2'].map((host) => process(host, calls('lost', 'order:7', 1, { reason: 'forgotten' }))),
     },
-    ['Redis has forgotten locks that were held, such as that on `order:7`.', '2 of 2 calls of `Orders.pay`'],
+    ['Redis has forgotten locks that were held, such as that on `order:7`.'],
   ],
   [
     'the same application with another prefix',
@@ -348,6 +348,33 @@ describe('the diagnosis', () => {
     };
     expect(diagnoseHold(9_000)).toMatchObject([{ kind: 'long-hold', keys: ['order:7'] }]);
     expect(diagnoseHold(900)).toMatchObject([{ operation: 'Orders.pay' }, { operation: 'Orders.cancel' }]);
+  });
+
+  it('names the holder that causes the timeouts, beside an older hold of its operation', () => {
+    const holder = { holding: [holds('order:1', 'Orders.ship', { heldMs: 20_000 }), holds('order:7', 'Orders.ship')] };
+    const snapshot = refusing(holder, {}, timedOut(0));
+    expect(diagnose({ ...snapshot, queues: [queue('order:1'), ...snapshot.queues] })).toMatchObject([
+      { kind: 'long-hold', severity: 'warning', keys: ['order:7'] },
+    ]);
+  });
+
+  it('takes no holder for hanging if calls time out on many keys', () => {
+    const others = [1, 2].map((id) => process(`web-${id + 2}`, calls('timedOut', `order:${id}`, 3)));
+    const snapshot = refusing(holding(), {}, timedOut(0));
+    expect(diagnose({ ...snapshot, processes: [...snapshot.processes, ...others] })).toMatchObject([
+      { kind: 'timeouts', severity: 'warning' },
+      { kind: 'long-hold', severity: 'notice', remedy: expect.not.stringContaining('No call') },
+    ]);
+  });
+
+  it('describes the frequent failure of an operation, and keeps the advice about its single loss', () => {
+    const processes = [process('web-1', calls('lost', 'a', 1)), process('web-2', calls('failed', 'b', 40))];
+    expect(diagnose({ ...calm, processes })).toMatchObject([
+      { kind: 'failed-calls', keys: ['b'], remedy: expect.stringContaining('check what they wrote') },
+    ]);
+    expect(diagnose({ ...calm, processes: processes.slice(1), backendError: 'down' })).toMatchObject([
+      { kind: 'backend-down' },
+    ]);
   });
 
   it('offers the key of a job only if the run that causes the skips holds it', () => {
