@@ -60,10 +60,20 @@ export class CasRecords implements RecordStore {
     return wasBlockedByExpiredRecord ? this.write(name, next, undefined) : { ok: false, current };
   }
 
+  /** A listing decides nothing, so it also works if the store is read-only and keeps its expired records. */
   async *list(prefix: string): AsyncIterable<StoredRecord> {
+    const { scheduler, store } = this.dependencies.getContext();
+    let canDelete = true;
     // Read sequentially, so that lock requests do not have to wait for a connection.
-    for await (const key of this.dependencies.getContext().store.list?.(RECORD_KEY_PREFIX + prefix) ?? []) {
-      const record = await this.read(key.slice(RECORD_KEY_PREFIX.length));
+    for await (const key of store.list?.(RECORD_KEY_PREFIX + prefix) ?? []) {
+      const name = key.slice(RECORD_KEY_PREFIX.length);
+      const stored = await scheduler.read(key, 'normal');
+      let record = stored === null ? undefined : this.decode(name, stored);
+      try {
+        if (record === undefined && canDelete) record = await this.prune(name, stored);
+      } catch {
+        canDelete = false;
+      }
       if (record !== undefined) yield record;
     }
   }
@@ -74,16 +84,20 @@ export class CasRecords implements RecordStore {
       this.observations.delete(name);
       return undefined;
     }
+    const record = this.decode(name, stored);
+    if (record !== undefined) return record;
+    const result = await this.send(name, undefined, stored.version);
+    return this.prune(name, result.ok ? null : result.current);
+  }
+
+  /** Converts a value of the store to a record. Returns undefined if it has expired. */
+  private decode(name: string, stored: VersionedValue): StoredRecord | undefined {
     const text = Buffer.from(stored.value).toString();
     const separator = text.indexOf(' ');
     const ageMs = Math.max(stored.ageMs ?? 0, this.observe(name, stored.version));
-    const hasExpired = ageMs >= Number(text.slice(0, separator));
-    if (!hasExpired) {
-      const record = { name, value: text.slice(separator + 1), version: String(stored.version), ageMs };
-      return stored.ageMs === undefined ? { ...record, isAgeUnknown: true } : record;
-    }
-    const result = await this.send(name, undefined, stored.version);
-    return this.prune(name, result.ok ? null : result.current);
+    if (ageMs >= Number(text.slice(0, separator))) return undefined;
+    const record = { name, value: text.slice(separator + 1), version: String(stored.version), ageMs };
+    return stored.ageMs === undefined ? { ...record, isAgeUnknown: true } : record;
   }
 
   /** Returns the time since this process first saw the version. It is the age in a store that reports no ages. */

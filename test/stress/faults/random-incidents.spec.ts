@@ -306,7 +306,11 @@ function createFaults({ pause, refusals }: Store, shop: Shop, random: SeededRand
     'overloaded key': {
       kinds: ['timeouts'],
       start: (member) =>
-        overload(member, { key: 'sale', options: { waitMs: 500 + random.below(8_000) }, holdMs: 1_000 }),
+        overload(member, {
+          key: 'sale',
+          options: { operation: 'Sale.buy', waitMs: 500 + random.below(8_000) },
+          holdMs: 1_000,
+        }),
     },
     'slow provider behind many keys': {
       kinds: ['timeouts'],

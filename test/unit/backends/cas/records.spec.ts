@@ -1,4 +1,4 @@
-import { describe, expect, it } from '@jest/globals';
+import { describe, expect, it, jest } from '@jest/globals';
 import { CasBackend, type CasStore, MemoryStore } from '../../../../lib/backends/index.js';
 import { LockManager } from '../../../../lib/core/lock-manager.js';
 import { NestLocksStore } from '../../../../lib/features/integrations/nestjs-locks/index.js';
@@ -23,6 +23,18 @@ describe('an expired record in a compare-and-swap store', () => {
     expect(await connect().records.read('job/a')).toMatchObject({ value: 'value', ageMs: 29_000 });
     await clock.advance(1_000);
     expect([await connect().records.read('job/a'), await countValues()]).toEqual([undefined, 0]);
+  });
+
+  it('is left out of a listing if the store is read-only, which costs one failed write', async () => {
+    const { clock, connect, store } = setUp();
+    const { records } = connect();
+    for (const name of ['report/a', 'report/b']) await records.write(name, content, undefined);
+    await records.write('report/c', { ...content, ttlMs: 60_000 }, undefined);
+    await clock.advance(30_000);
+    const write = jest.spyOn(store, 'write').mockRejectedValue(new Error('read-only'));
+    const names = [];
+    for await (const { name } of connect().records.list('report/')) names.push(name);
+    expect([names, write.mock.calls.length]).toEqual([['report/c'], 1]);
   });
 
   it('does not keep a new record from being created', async () => {
