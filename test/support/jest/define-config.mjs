@@ -5,17 +5,19 @@ import { swcOptions } from '../processes/swc-options.mjs';
 // Jest keeps the value of the shell, and with 'production' LockModule would refuse its default backend.
 process.env.NODE_ENV = 'test';
 
+const LIMITED_RUNNER = '<rootDir>/test/support/jest/limited-runner.mjs';
+
 /**
  * The phases of a test run. Jest runs the projects of one runner after those of another, and a runner with other
  * options counts as another. So specs of different phases never run at the same time.
  */
 const RUNNERS = {
   /** Specs that keep a core busy, and have no short lease in real time. */
-  cpu: ['jest-runner', { phase: 'cpu' }],
+  cpu: [LIMITED_RUNNER, { maxWorkers: availableParallelism() }],
   /** Specs that mostly wait for a server or for a lease to expire. */
-  'real-time': ['jest-runner', { phase: 'real-time' }],
+  'real-time': 'jest-runner',
   /** Specs that keep the machine busy and also have leases in real time. */
-  serial: '<rootDir>/test/support/jest/serial-runner.mjs',
+  serial: [LIMITED_RUNNER, { maxWorkers: 1 }],
 };
 
 /** The limits in the gate, which runs for each change. A test that fails after `hangMs` has hung, and ends its file. */
