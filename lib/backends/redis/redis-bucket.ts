@@ -108,14 +108,15 @@ export class RedisBucket {
       batch.payloads.push(payload);
       const batchSize = batch.calls.push({ onReply: (reply) => resolve(parseReply(reply)), onError: reject });
       const isRenewal = verb === 'renew';
-      if (batchSize >= (isRenewal ? MAX_BATCH_SIZE_AFTER_RENEWAL : MAX_CALLS_PER_COMMAND)) this.flush();
-      else this.flusher.schedule(isRenewal || this.isTrafficSequential);
+      const isFull = batchSize >= (isRenewal ? MAX_BATCH_SIZE_AFTER_RENEWAL : MAX_CALLS_PER_COMMAND);
+      if (isFull || (!isRenewal && batchSize === 1 && this.isTrafficSequential)) this.flush();
+      else this.flusher.schedule(isRenewal);
     });
   }
 
   /**
-   * Whether calls arrive one at a time: the last batch had one call, and no command is in flight. Waiting for the end
-   * of the turn would then only add latency.
+   * Whether calls arrive one at a time: the last batch had one call, and no command is in flight. A call is then sent at
+   * once, so that the server works while the caller's code runs on. Further calls of the turn share the next command.
    */
   private get isTrafficSequential(): boolean {
     return this.commandsInFlight === 0 && this.lastBatchSize === 1;
@@ -129,17 +130,18 @@ export class RedisBucket {
     const { calls } = batch;
     this.lastBatchSize = calls.length;
     this.commandsInFlight += 1;
-    this.send(batch).then(
-      (replies) => {
-        this.commandsInFlight -= 1;
-        // The replies to the calls start at index 1, because the first reply is the server's time.
-        calls.forEach((call, index) => this.settle(call, replies[index + 1]));
-      },
-      (error: unknown) => {
-        this.commandsInFlight -= 1;
-        calls.forEach((call) => call.onError(error));
-      },
-    );
+    const sentAt = this.clock.now();
+    const fail = (error: unknown): void => {
+      this.commandsInFlight -= 1;
+      calls.forEach((call) => call.onError(error));
+    };
+    this.send(batch, sentAt).then((replies) => {
+      if (!Array.isArray(replies)) return fail(new Error('the reply to the script is not a list'));
+      this.commandsInFlight -= 1;
+      // The first reply is the server's time.
+      this.recordTimes(sentAt, replies[0]);
+      calls.forEach((call, index) => this.settle(call, replies[index + 1]));
+    }, fail);
   }
 
   /** Passes a reply to its call. If this call has failed, the other calls of the batch are not affected. */
@@ -153,8 +155,7 @@ export class RedisBucket {
     }
   }
 
-  private async send(batch: Batch): Promise<readonly unknown[]> {
-    const sentAt = this.clock.now();
+  private send(batch: Batch, sentAt: number): Promise<unknown> {
     const keys = /[jtJTau]/.test(batch.verbs) ? [...batch.keys, `${this.keyPrefix}last`] : batch.keys;
     // `notAfter` is the server time after which the script rejects the attempts of this batch, because the command has
     // timed out in this process. The value is an upper bound: the server read its clock after `serverTimeRequestedAt`,
@@ -164,13 +165,13 @@ export class RedisBucket {
     const allowedMs = this.commandTimeoutMs + this.lastRoundTripMs;
     const offsetMicros = (sentAt - this.serverTimeRequestedAt + allowedMs) * 1_000;
     const notAfter = this.serverTimeMicros === 0 ? 0 : Math.ceil(this.serverTimeMicros + offsetMicros);
-    const replies = await this.transport.runScript(keys, [notAfter, batch.verbs, ...batch.payloads]);
+    return this.transport.runScript(keys, [notAfter, batch.verbs, ...batch.payloads]);
+  }
+
+  private recordTimes(sentAt: number, serverTimeMicros: number): void {
     this.lastRoundTripMs = this.clock.now() - sentAt;
-    const [serverTimeMicros] = replies as [number];
-    if (serverTimeMicros > 0) {
-      this.serverTimeMicros = serverTimeMicros;
-      this.serverTimeRequestedAt = sentAt;
-    }
-    return replies as readonly unknown[];
+    if (serverTimeMicros === 0) return;
+    this.serverTimeMicros = serverTimeMicros;
+    this.serverTimeRequestedAt = sentAt;
   }
 }

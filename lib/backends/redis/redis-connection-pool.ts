@@ -145,28 +145,36 @@ class ServerConnection {
     });
   }
 
-  async send(command: string, args: CommandArguments): Promise<unknown> {
+  send(command: string, args: CommandArguments): Promise<unknown> {
     const { client, closeReason } = this;
     if (client === undefined || closeReason !== undefined) {
-      throw toNotSentError(closeReason ?? new Error('the connection is not ready'));
+      return Promise.reject(toNotSentError(closeReason ?? new Error('the connection is not ready')));
     }
+    const response = client.send(command, args);
     this.requestsInFlight += 1;
     if (this.requestsInFlight === 1) this.restartResponseTimeout();
-    try {
-      const reply = await client.send(command, args);
-      // A reply may arrive while the socket closes, but a subscription has ended by then.
-      if (this.isClosed && command.endsWith('subscribe')) throw this.closeReason;
-      return reply;
-    } catch (error) {
-      // READONLY means that the primary was demoted. Close the connection, so that a new connection finds the new
-      // primary.
-      if ((error as Error).message.includes('READONLY')) this.close(error as Error);
-      throw this.closeReason ?? classifyError(error, this.driver.isCluster);
-    } finally {
-      this.requestsInFlight -= 1;
-      this.restartResponseTimeout();
-    }
+    return response.then(command.endsWith('subscribe') ? this.onSubscribed : this.onReply, this.onFailure);
   }
+
+  private readonly onReply = (reply?: unknown): unknown => {
+    this.requestsInFlight -= 1;
+    this.restartResponseTimeout();
+    return reply;
+  };
+
+  /** A reply may arrive while the socket closes, but a subscription has ended by then. */
+  private readonly onSubscribed = (reply: unknown): unknown => {
+    this.onReply();
+    if (this.isClosed) throw this.closeReason;
+    return reply;
+  };
+
+  private readonly onFailure = (error: Error): never => {
+    // READONLY means that the primary was demoted. Close the connection, so that a new connection finds the new primary.
+    if (error.message.includes('READONLY')) this.close(error);
+    this.onReply();
+    throw this.closeReason ?? classifyError(error, this.driver.isCluster);
+  };
 
   readonly close = (reason: Error): void => {
     if (this.isClosed) return;

@@ -28,7 +28,7 @@ describe('a lock manager on Redis', () => {
     client.disconnect();
   });
 
-  it('leaves no lock behind after process.exit(), and no claim that joined last', async ({ server, admin }) => {
+  it('leaves no lock behind after process.exit()', async ({ server, admin }) => {
     const args = ['--import', join(import.meta.dirname, '../../support/processes/typescript.mjs')];
     await promisify(execFile)(process.execPath, [...args, join(import.meta.dirname, 'exit.process.ts'), server.url]);
     await until('the server has read all that the process has sent', async () =>

@@ -43,9 +43,10 @@ describe('a lock manager on Redis', () => {
     await Promise.all(keys.map(async (key) => (await manager.acquire(key)).release()));
     const { sent } = await watch.take();
     const calls = sent.map((command) => callsOf(command).length);
-    expect(calls.slice(0, 4)).toEqual([32, 32, 32, 4]);
+    // The first call does not wait for others, because the last command had only one.
+    expect(calls.slice(0, 4)).toEqual([1, 32, 32, 32]);
     expect(calls.reduce((sum, each) => sum + each, 0)).toBe(200);
-    expect(calls.length).toBeLessThanOrEqual(9);
+    expect(calls.length).toBeLessThanOrEqual(10);
   });
 
   it('sends 1 attempt per lease for a hundred waiting callers', async (redis) => {

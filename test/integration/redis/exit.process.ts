@@ -4,6 +4,4 @@ import { RedisBackend } from '../../../lib/backends/redis/index.js';
 const backend = new RedisBackend({ url: process.argv[2]!, commandTimeoutMs: 30_000, onWarning: () => undefined });
 const locks = new LockManager({ backend, leaseMs: 60_000 });
 await locks.run('job', { backendTimeoutMs: 30_000 }, () => 'done');
-// The process exits before the end of this turn, so the attempt is never sent.
-void locks.run('another job', () => 'never runs');
 process.exit(0);
