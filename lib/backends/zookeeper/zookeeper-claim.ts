@@ -45,6 +45,8 @@ export class ZooKeeperClaim implements BackendClaim {
   private isEvicted = false;
   /** Whether the last attempt was granted, and no withdrawal has followed. */
   private isHeld = false;
+  /** Whether a watch has been triggered since the last attempt began. */
+  private wasNotified = false;
   /** Resolves when the most recent call of `attempt`, `renew` or `withdraw` has finished. */
   private lastCall: Promise<unknown> = Promise.resolve();
   /** The most recent call, if it is a renewal that has not started yet. */
@@ -67,7 +69,10 @@ export class ZooKeeperClaim implements BackendClaim {
   attempt({ enqueue }: { readonly enqueue: boolean }): Promise<ClaimStatus> {
     return this.runSerially(async () => {
       const node = await this.getOrReserveNode();
-      const position = this.isEvicted ? undefined : await node.enqueue();
+      // The server that has reported a deletion shows it in every later read. A refusal must be up to date, though.
+      const needsSync = !(this.wasNotified && enqueue);
+      this.wasNotified = false;
+      const position = this.isEvicted ? undefined : await node.enqueue(needsSync);
       if (position === undefined) {
         this.isEvicted = true;
         throw new LockLostError(this.request.key, 'forced');
@@ -142,7 +147,10 @@ export class ZooKeeperClaim implements BackendClaim {
     return this.isHeld && !this.isEvicted && this.node?.session === session;
   }
 
-  private readonly onWatchTriggered = (): void => this.notify?.();
+  private readonly onWatchTriggered = (): void => {
+    this.wasNotified = true;
+    this.notify?.();
+  };
 
   private readonly withdrawInBackground = (): void => void this.withdraw().catch(() => undefined);
 

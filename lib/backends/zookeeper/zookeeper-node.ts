@@ -66,11 +66,15 @@ export class ZooKeeperNode {
   /**
    * Creates the node unless it was already created, and returns its position in the queue. Returns undefined if another
    * client has deleted the node.
+   *
+   * @param needsSync Whether the position must reflect all changes that the leader has committed. A `sync` waits for the
+   * writes of other clients that are on their way to the disk, such as the next claim of the last holder.
    */
-  async enqueue(): Promise<QueuePosition | undefined> {
+  async enqueue(needsSync: boolean): Promise<QueuePosition | undefined> {
     await this.resolveExistence();
-    const claims =
-      this.createdName === undefined ? await this.createAndReadQueue(this.expectsQueue) : await this.readQueue();
+    const claims = await (this.createdName === undefined
+      ? this.createAndReadQueue(this.expectsQueue)
+      : this.readQueue((client) => needsSync && client.sync()));
     const name = this.createdName;
     // The claim may have a stale node from an earlier session. This process has ended that session, but the server has
     // not expired it yet.
@@ -166,11 +170,9 @@ export class ZooKeeperNode {
   /**
    * Reads the current claims in the queue.
    *
-   * @param barrier Sends a request that makes earlier changes visible. It is called before the queue is read.
+   * @param barrier May send a request that makes earlier changes visible. It is called before the queue is read.
    */
-  private readQueue(
-    barrier: (client: ZooKeeperClient) => Promise<unknown> = (client) => client.sync(),
-  ): Promise<Queue> {
+  private readQueue(barrier: (client: ZooKeeperClient) => unknown): Promise<Queue> {
     return this.session.requestWithLease(async (client) => {
       const [, children] = await Promise.all([barrier(client), client.getChildren(this.spec.queuePath)]);
       return parseQueue(children?.names ?? []);

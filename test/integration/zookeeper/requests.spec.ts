@@ -94,7 +94,7 @@ describe('the ZooKeeper backend', () => {
     expect(requests).toEqual(['sync', 'sync']);
   });
 
-  it('notifies one of many waiters at a hand-off, with at most two reads', async () => {
+  it('notifies one of many waiters at a hand-off, with one read', async () => {
     const waiters = 8;
     const holder = await connect();
     const others: Counted[] = [];
@@ -131,7 +131,7 @@ describe('the ZooKeeper backend', () => {
       readsAtHandOff.push(others.flatMap(({ requests }) => requests).filter((name) => name !== 'delete').length);
       holding = claim;
     }
-    expect(Math.max(...readsAtHandOff)).toBeLessThanOrEqual(2);
+    expect(Math.max(...readsAtHandOff)).toBe(1);
     expect(notifications).toEqual(others.map(() => 1));
   });
 

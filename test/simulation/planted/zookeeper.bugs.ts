@@ -15,8 +15,8 @@ export const zooKeeperBugs: readonly PlantedBug[] = [
     family,
     plant: () =>
       replaceMethod(ZooKeeperNode.prototype, 'enqueue', (original) => {
-        return async function (this: never) {
-          const joined = (await original.call(this)) as { readonly name: string } | undefined;
+        return async function (this: never, ...args: never[]) {
+          const joined = (await original.call(this, ...args)) as { readonly name: string } | undefined;
           return joined && { ...joined, sequence: BigInt(parseClaimName(joined.name)!.number) };
         };
       }),
