@@ -355,7 +355,9 @@ export class CasClaim implements BackendClaim {
 
   private toEntry(ordinal: number): ClaimEntry {
     const { id, maxHolders, leaseMs, process: description } = this.request;
-    return createEntry({ id, maxHolders, leaseMs, process: description, ordinal, since: this.context.clock.wall() });
+    const { clock, store } = this.context;
+    const fields = { id, maxHolders, leaseMs, process: description, ordinal, since: clock.wall() };
+    return createEntry(fields, { watcherId: maxHolders === 1 ? store.watcherId : undefined });
   }
 
   /**

@@ -96,6 +96,14 @@ export interface CasStore {
   watch?(key: string, onChange: (head?: Uint8Array) => void): () => void;
 
   /**
+   * A unique name of this object, of letters and digits, for a store in which each notification costs the receiver a
+   * request. The line of each exclusive claim of its backend then has `\t"<watcherId>"` (see `CasEdit`). After an edit
+   * that removes a line, if all remaining lines have such a name, it is enough to notify the store of the first line,
+   * with a `head`.
+   */
+  readonly watcherId?: string;
+
+  /**
    * Returns the existing keys that start with `prefix`. If a store does not implement this method, the lock dashboard
    * shows no keys, processes or jobs, and an expired value stays until its key is used again.
    *
@@ -168,6 +176,8 @@ export interface CasEdit {
   readonly replace: { readonly prefix: string; readonly line: string } | undefined;
   /** Appends `line`. No line may begin with `prefix`, and the value must be empty or begin with a line feed. */
   readonly append: { readonly prefix: string; readonly line: string } | undefined;
+  /** A hint: whether the key had a value when the backend last saw it. The result must not depend on it. */
+  readonly expectsValue: boolean;
   /** Whether watchers need to be notified, unless the key is deleted. */
   readonly notify: boolean;
   /** As in `CasWrite`, but an edit must never make the value expire earlier than it would have. */

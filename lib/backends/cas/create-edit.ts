@@ -1,4 +1,4 @@
-import type { CasEdit } from './cas-store.interface.js';
+import type { CasEdit, CasWrite } from './cas-store.interface.js';
 import { encodeEntry, getClaimPrefix, getEntryPrefix, PENDING_VERSION } from './queue-codec.js';
 import type { EntryChange } from './queue-draft.js';
 
@@ -18,7 +18,7 @@ export function getEditKind({ stored, next }: EntryChange): EditKind | undefined
  * after a later heartbeat or an eviction. See docs/adr/0048-the-store-edits-a-busy-queue.md for why this is safe.
  */
 export function createEdit(
-  write: Pick<CasEdit, 'key' | 'notify' | 'claimLifetimeMs'>,
+  write: Pick<CasEdit, 'key' | 'notify' | 'claimLifetimeMs'> & Pick<CasWrite, 'expected'>,
   changes: readonly EntryChange[],
 ): CasEdit | undefined {
   let replace: CasEdit['replace'];
@@ -33,5 +33,6 @@ export function createEdit(
   // Other claims may have joined since the queue was cached, so every leave notifies. A join never lets a claim
   // advance.
   const notify = replace !== undefined && (replace.line === '' || write.notify);
-  return { key: write.key, replace, append, notify, claimLifetimeMs: write.claimLifetimeMs };
+  const { key, expected, claimLifetimeMs } = write;
+  return { key, replace, append, expectsValue: expected !== null, notify, claimLifetimeMs };
 }

@@ -42,7 +42,7 @@ function applyRequest(
     const { id, owner, ttlMs, process: description } = request;
     const reservation = { owner, revision: 0, expiresAt: now + ttlMs };
     draft.join(
-      createEntry({ id, maxHolders: 1, leaseMs: ttlMs, since: now, ordinal, process: description }, reservation),
+      createEntry({ id, maxHolders: 1, leaseMs: ttlMs, since: now, ordinal, process: description }, { reservation }),
     );
     return 'applied';
   }

@@ -38,6 +38,8 @@ export interface ClaimEntry {
    * queue again.
    */
   readonly evicted: boolean;
+  /** The `CasStore.watcherId` of an exclusive claim, which needs a notification only when it comes first. */
+  readonly watcherId: string | undefined;
 }
 
 /** Stands for the version of the write that is being prepared, which is only known from the store's response. */
@@ -50,11 +52,13 @@ export const PENDING_VERSION: Version = BigInt(Number.MAX_SAFE_INTEGER);
 export const VERSION_PLACEHOLDER = '\t<write version>';
 /** Stands for the `writtenAt` of the stored value. */
 export const TIME_PLACEHOLDER = '\t<time>';
+/** Precedes the `watcherId` of a line. */
+export const WATCHER_PREFIX = '\t"';
 
 /** Returns the entry for a claim or a reservation that the next write adds to the queue. */
 export function createEntry(
   fields: Pick<ClaimEntry, 'id' | 'maxHolders' | 'leaseMs' | 'since' | 'ordinal' | 'process'>,
-  reservation?: ClaimEntry['reservation'],
+  { reservation, watcherId }: Partial<Pick<ClaimEntry, 'reservation' | 'watcherId'>>,
 ): ClaimEntry {
   const { id, maxHolders, leaseMs, since, ordinal, process: description } = fields;
   return {
@@ -71,6 +75,7 @@ export function createEntry(
     heartbeatAt: undefined,
     process: description,
     evicted: false,
+    watcherId,
   };
 }
 
@@ -97,6 +102,7 @@ type EncodedEntry = [
   heartbeatAgeMs: string,
   process: string | 0,
   reservation?: [owner: string, revision: number, expiresAt: number, heartbeatAt: string] | 0,
+  watcherId?: string,
 ];
 
 /**
@@ -121,7 +127,9 @@ export function encodeEntry(entry: ClaimEntry, heartbeatAgeMs: number): string {
     const paddedTime = String(entry.heartbeatAt ?? '').padStart(HEARTBEAT_TIME_DIGITS);
     fields.push([reservation.owner, reservation.revision, reservation.expiresAt, paddedTime]);
   }
-  return `${getEntryPrefix(entry)}${TIME_PLACEHOLDER},${JSON.stringify(fields).slice(1)}`;
+  // The notification for a queue with an evicted claim goes to all, because that claim may be in the first line.
+  const watcher = entry.watcherId === undefined || entry.evicted ? '' : `,0,${WATCHER_PREFIX}${entry.watcherId}"`;
+  return `${getEntryPrefix(entry)}${TIME_PLACEHOLDER},${JSON.stringify(fields).slice(1, -1)}${watcher}]`;
 }
 
 /** Returns how every line of the claim begins. */
@@ -205,6 +213,7 @@ function decodeEntry(encoded: EncodedEntry, stored: VersionedValue): ClaimEntry 
     storedAge,
     description,
     reservation,
+    watcherId,
   ] = encoded;
   const line = getLineTimes(stored, storedAt);
   const { ageAtWriteMs, heartbeatAt } = reservation
@@ -227,6 +236,7 @@ function decodeEntry(encoded: EncodedEntry, stored: VersionedValue): ClaimEntry 
     heartbeatAt,
     process: description === 0 ? undefined : description,
     evicted: state === STATES.evicted,
+    watcherId,
   };
 }
 

@@ -3,45 +3,46 @@ import type { Binary, Document } from 'mongodb';
 import { LockConfigError } from '../../errors/lock-config.error.js';
 import { isLockError } from '../../errors/lock.error.js';
 import { toNotSentError } from '../../errors/not-sent.error.js';
-import type { Version, VersionedValue } from '../cas/cas-store.interface.js';
+import type { CasWrite, Version, VersionedValue } from '../cas/cas-store.interface.js';
 import type { MongoConnection } from './mongo-connection.js';
+import { type Block, type Change, createPlaceholder, createReplacement, createUpdate } from './mongo-updates.js';
 import { classifyMongoError } from './mongo.errors.js';
 import { type CursorResponse, type ServerFeatures, verifyCollection } from './verify-collection.js';
+import {
+  BlockPredictor,
+  COUNTER_FILTER,
+  createAllocation,
+  createProposal,
+  PROPOSAL_REFUSED,
+  VERSION_BLOCK_SIZE,
+} from './version-counter.js';
 
-/** How many consecutive versions one call of `allocateVersions` provides. Each block starts at a multiple of it. */
-export const VERSION_BLOCK_SIZE = 100n;
-/** The server's clock raises the counter at most to this value, so that a wrong date cannot use up all versions. */
-const MAX_CLOCK_VERSION = 8_000_000_000_000_000n;
-const COUNTER_ID = 0;
-/** How long a document stays after it is no longer needed, in milliseconds. It allows for clocks that differ. */
-const EXPIRY_MARGIN_MS = 60_000;
 const PAGE_SIZE = 1_000;
 /** No key has more than 1024 bytes, so a prefix with this suffix sorts after all keys with that prefix. */
 const PREFIX_END = '\u{10FFFF}'.repeat(257);
 const DUPLICATE_KEY = 11_000;
 
-/** Replaces or deletes the document of a key, on the condition that it has the version `expected`. */
-export interface DocumentChange {
-  readonly key: string;
-  /** The version of a value or of a placeholder. */
-  readonly expected: Version;
-  /** The new value with its version, or null to delete the document. */
-  readonly next: { readonly value: Uint8Array; readonly version: Version } | null;
-  readonly notify: boolean;
-  readonly claimLifetimeMs?: number | undefined;
+/** The state of a key after a command. */
+export interface Modification {
+  /** `'needs-block'` means that the condition of the change was met, but that it found no version to take. */
+  readonly outcome: 'applied' | 'unchanged' | 'needs-block';
+  /** The version of the value, the tombstone or the placeholder. */
+  readonly version: Version;
+  readonly current: VersionedValue | null;
 }
 
-/** A document that stands for "no value". Its version is random and negative. */
-export interface Placeholder {
+/** A write of a batch, and the version that it stores. An insertion needs the first version of a new block. */
+export interface NumberedWrite {
+  readonly write: CasWrite;
   readonly version: Version;
-  readonly value?: undefined;
 }
 
 interface StoredDocument {
-  readonly version?: number;
-  readonly value?: Binary;
+  readonly version?: unknown;
+  readonly value?: string | Binary;
   readonly writtenAt?: Date;
-  readonly readAt: Date;
+  readonly readAt?: Date;
+  readonly needsBlock?: boolean;
 }
 
 interface StatementError {
@@ -62,27 +63,12 @@ interface UpsertResponse<Value> {
 type BulkWriteResponse = CursorResponse<StatementError & { readonly ok: number; readonly idx: number; n: number }>;
 
 /**
- * The commands of `MongoStore`. The collection has three kinds of documents:
- *
- * | Document    | Fields                                                                                              |
- * | ----------- | --------------------------------------------------------------------------------------------------- |
- * | value       | `_id` (the key), `version`, `value`, `writtenAt`, `expiresAt`, `notifyVersion` if a write notifies  |
- * | placeholder | `_id` (the key), a negative `version`, `expiresAt`                                                  |
- * | counter     | `_id` (0), `block`: the first version of the block that was allocated last                          |
- *
- * A read adds these fields to a value or a placeholder, and the next write removes them:
- *
- * | Field               | Purpose                                                                   |
- * | ------------------- | ------------------------------------------------------------------------- |
- * | `readId`            | A random number, so that every read changes the document                  |
- * | `readAt`            | The server's time of the read, from which the age of a value is computed  |
- * | `isClaimedByWriter` | Set by a writer that will replace a placeholder, so that readers leave it |
- *
- * A TTL index deletes a document after `expiresAt`. Only `applyChanges` can alter the value of a key, so the other
- * methods reject with a NotSentError, unless the error is permanent.
+ * The commands of `MongoStore`. The collection has the documents of mongo-updates.ts, and that of version-counter.ts.
+ * A method that cannot alter the value of a key rejects with a NotSentError, unless the error is permanent.
  */
 export class MongoCollection {
   private verification: Promise<void> | undefined;
+  private readonly predictor = new BlockPredictor();
 
   /** @param onVerified Called before the first command is sent, and after the collection was verified again. */
   constructor(
@@ -92,35 +78,85 @@ export class MongoCollection {
   ) {}
 
   /**
-   * Inserts a placeholder for each key that has no document, and returns their versions by key. The command does not
-   * wait for a majority, because `applyChanges` fails if a failover has undone it.
+   * Applies a change if its condition is met, and returns the state of the key. The command always changes the
+   * document, so it succeeds only if a majority has stored the result. A primary that is cut off from the other members
+   * still answers queries, and even confirms a write that changes nothing.
    */
-  async insertPlaceholders(keys: readonly string[]): Promise<ReadonlyMap<string, Version>> {
-    const placeholder = createPlaceholder();
+  async modify(key: string, change?: Change, block?: Block): Promise<Modification> {
+    await this.verify();
+    const { value: document } = await this.connection.run<UpsertResponse<StoredDocument>>({
+      findAndModify: this.name,
+      query: { _id: key },
+      update: createUpdate(createRandomId(), change, block),
+      upsert: true,
+      new: true,
+      writeConcern: this.connection.majority,
+    });
+    if (!/^-?\d+$/.test(String(document.version))) {
+      throw new LockConfigError(
+        `mongodb: the collection ${this.name} has other documents. Set another name with the option collection`,
+        key,
+      );
+    }
+    const { value, writtenAt, readAt, needsBlock } = document;
+    const outcome = readAt === undefined ? 'applied' : needsBlock ? 'needs-block' : 'unchanged';
+    const version = BigInt(String(document.version));
+    if (value === undefined || writtenAt === undefined) return { outcome, version, current: null };
+    // Both times are rounded down to milliseconds, so their difference may be up to 1 ms too high.
+    const ageMs = Math.max(0, (readAt ?? writtenAt).getTime() - writtenAt.getTime() - 1);
+    const bytes = typeof value === 'string' ? Buffer.from(value) : value.value();
+    return { outcome, version, current: { version, value: bytes, ageMs, writtenAt: writtenAt.getTime() } };
+  }
+
+  /**
+   * Sends the three steps of an insertion in one command, which ends at the first step that fails. The second step
+   * proposes a block, because the third cannot use its result. Returns undefined if the command had no effect on the
+   * value, and has left no placeholder.
+   */
+  async insert(write: CasWrite): Promise<Modification | undefined> {
+    await this.verify();
+    const [placeholder, version] = [-createRandomId(), this.predictor.predict()];
+    const hasNoValue = { _id: write.key, version: { $type: 'long' }, writtenAt: { $exists: false } };
+    const updates = [
+      { q: hasNoValue, u: createPlaceholder(placeholder), upsert: true },
+      { q: COUNTER_FILTER, u: createProposal(version), upsert: true },
+      { q: { _id: write.key, version: placeholder }, u: createReplacement(write, version) },
+    ];
+    const { n, writeErrors: [failure] = [] } = await this.connection.run<WriteResponse>({
+      update: this.name,
+      updates,
+      ordered: true,
+      writeConcern: this.connection.majority,
+    });
+    if (failure?.code === PROPOSAL_REFUSED) return { outcome: 'needs-block', version: placeholder, current: null };
+    if (failure !== undefined && failure.code !== DUPLICATE_KEY) throw toError(failure);
+    if (n < updates.length) return undefined;
+    return { outcome: 'applied', version, current: write.next && { version, value: write.next, ageMs: 0 } };
+  }
+
+  /**
+   * Inserts a placeholder for each key that has no document, and returns their version. The command does not wait for
+   * a majority, because the write that replaces a placeholder fails if a failover has undone it.
+   */
+  async insertPlaceholders(keys: readonly string[]): Promise<Version> {
+    const version = -createRandomId();
     const { writeErrors = [] } = await this.run<WriteResponse>({
       insert: this.name,
-      documents: keys.map((key) => ({ _id: key, ...placeholder })),
+      documents: keys.map((key) => ({ _id: key, ...createPlaceholder(version) })),
       ordered: false,
       writeConcern: { w: 1 },
     });
     const failure = writeErrors.find(({ code }) => code !== DUPLICATE_KEY);
     if (failure !== undefined) throw toNotSentError(toError(failure));
-    const existing = new Set(writeErrors.map(({ index }) => index));
-    return new Map(keys.filter((_, index) => !existing.has(index)).map((key) => [key, placeholder.version]));
+    return version;
   }
 
-  /**
-   * Returns the first version of a new block, which is above all earlier blocks. The counter also follows the server's
-   * time in microseconds, so that versions still rise after the collection was dropped or restored from a backup.
-   *
-   * @param minimum The lowest acceptable result, a multiple of `VERSION_BLOCK_SIZE`.
-   */
-  async allocateVersions(minimum: Version): Promise<Version> {
-    const clockVersion = { $min: [{ $multiply: [{ $toLong: '$$NOW' }, 1_000] }, MAX_CLOCK_VERSION] };
+  /** Returns the first version of a new block, which is above all earlier blocks and above the version `above`. */
+  async allocateBlock(above: Version): Promise<Version> {
     const { value, lastErrorObject } = await this.run<UpsertResponse<{ readonly block: unknown }>>({
       findAndModify: this.name,
-      query: { _id: COUNTER_ID },
-      update: [{ $set: { block: { $max: [{ $add: ['$block', VERSION_BLOCK_SIZE] }, clockVersion, minimum] } } }],
+      query: COUNTER_FILTER,
+      update: createAllocation(above),
       upsert: true,
       new: true,
       writeConcern: this.connection.majority,
@@ -129,6 +165,7 @@ export class MongoCollection {
     if (!lastErrorObject.updatedExisting) this.verification = undefined;
     // The driver returns a number, or a `Long` if the number would lose precision.
     const block = BigInt(String(value.block));
+    this.predictor.synchronize(block);
     if (block + VERSION_BLOCK_SIZE <= 2n ** 53n) return block;
     throw new LockConfigError(
       `mongodb: the counter in the collection ${this.name} has reached 2^53. Stop all processes, drop the ` +
@@ -137,49 +174,39 @@ export class MongoCollection {
   }
 
   /**
-   * Returns the document of a key, and inserts a placeholder if there is none. The command always changes the document,
-   * so it succeeds only if a majority has stored the result. A primary that is cut off from the other members still
-   * answers queries, and even confirms a write that changes nothing.
+   * Applies each write whose condition is met, and returns which ones a majority has stored. `false` means that the
+   * write had no effect, but proves nothing about the document. It needs MongoDB 8.
    *
-   * @param willReplace Whether the caller is going to replace a placeholder. If not, a new one is deleted again.
+   * @param placeholder The result of `insertPlaceholders` from before the block was allocated, if there are insertions.
    */
-  async readOrInsertPlaceholder(key: string, willReplace: boolean): Promise<VersionedValue | Placeholder> {
-    const { value: document, lastErrorObject } = await this.run<UpsertResponse<StoredDocument>>({
-      findAndModify: this.name,
-      query: { _id: key },
-      update: {
-        $set: { readId: createRandomId(), ...(willReplace && { isClaimedByWriter: true }) },
-        $currentDate: { readAt: true },
-        $setOnInsert: createPlaceholder(),
-      },
-      upsert: true,
-      new: true,
-      writeConcern: this.connection.majority,
-    });
-    if (document.version === undefined) {
-      throw new LockConfigError(
-        `mongodb: the collection ${this.name} has other documents. Set another name with the option collection`,
-        key,
-      );
-    }
-    const version = BigInt(document.version);
-    if (document.value !== undefined && document.writtenAt !== undefined) {
-      // Both times are rounded down to milliseconds, so their difference may be up to 1 ms too high.
-      const ageMs = Math.max(0, document.readAt.getTime() - document.writtenAt.getTime() - 1);
-      return { version, value: document.value.value(), ageMs, writtenAt: document.writtenAt.getTime() };
-    }
-    if (!willReplace && !lastErrorObject.updatedExisting) await this.deletePlaceholder(key, version);
-    return { version };
-  }
-
-  /**
-   * Applies each change whose condition is met, and returns which ones a majority has stored. `false` means that the
-   * change had no effect, but proves nothing about the document. More than one change needs MongoDB 8.
-   */
-  async applyChanges(changes: readonly DocumentChange[]): Promise<readonly boolean[]> {
+  async applyBatch(writes: readonly NumberedWrite[], placeholder: Version | undefined): Promise<readonly boolean[]> {
     await this.verify();
-    if (changes.length > 1) return this.applyInBulk(changes);
-    return Promise.all(changes.map((change) => this.applyOne(change)));
+    const { cursor } = await this.connection.runAsAdmin<BulkWriteResponse>((databaseName) => ({
+      bulkWrite: 1,
+      ops: writes.map(({ write, version }) => {
+        const { key, next, expected } = write;
+        const hasNoValue = { $or: [{ version: placeholder }, { version: { $gt: 0, $lt: version } }] };
+        const writtenAt = { $exists: expected !== null };
+        const filter = { _id: key, writtenAt, ...(expected === null ? hasNoValue : { version: expected }) };
+        // The number is the position of the collection in `nsInfo`.
+        return next === null
+          ? { delete: 0, filter }
+          : { update: 0, filter, updateMods: createReplacement(write, version) };
+      }),
+      nsInfo: [{ ns: `${databaseName}.${this.name}` }],
+      ordered: false,
+      writeConcern: this.connection.majority,
+    }));
+    const results = new Map(cursor.firstBatch.map((result) => [result.idx, result]));
+    return writes.map((_, index) => {
+      const result = results.get(index);
+      if (result?.ok === 1) return result.n === 1;
+      const error = toError(result ?? { errmsg: 'the server did not report the result of a write' });
+      // A permanent error must not reach the other writes, which may have been applied. The refused write has had no
+      // effect, and gets its error when it is repeated alone.
+      if (isLockError(error)) return false;
+      throw error;
+    });
   }
 
   /** Lists the keys that have a value. The list may be stale, because safety does not depend on it. */
@@ -187,7 +214,7 @@ export class MongoCollection {
     for (let last = after; ;) {
       const { cursor } = await this.run<CursorResponse<{ readonly _id: string }>>({
         find: this.name,
-        filter: { _id: { $gte: prefix, $gt: last, $lt: prefix + PREFIX_END }, version: { $gt: 0 } },
+        filter: { _id: { $gte: prefix, $gt: last, $lt: prefix + PREFIX_END }, writtenAt: { $exists: true } },
         projection: { _id: 1 },
         sort: { _id: 1 },
         limit: PAGE_SIZE,
@@ -201,50 +228,12 @@ export class MongoCollection {
 
   /** Verifies the collection, unless that has been done. Concurrent callers share one verification. */
   verify(): Promise<void> {
-    return (this.verification ??= verifyCollection(this.connection, this.name).then(this.onVerified, (error: Error) => {
+    return (this.verification ??= verifyCollection(this.connection, this.name, (serverTime) =>
+      this.predictor.synchronize(BigInt(serverTime.getTime()) * 1_000n),
+    ).then(this.onVerified, (error: Error) => {
       this.verification = undefined;
       throw toNotSentError(error);
     }));
-  }
-
-  private async applyOne(change: DocumentChange): Promise<boolean> {
-    const [q, u] = [createFilter(change), createUpdate(change)];
-    const { n, writeErrors: [failure] = [] } = await this.connection.run<WriteResponse>({
-      ...(u === null ? { delete: this.name, deletes: [{ q, limit: 1 }] } : { update: this.name, updates: [{ q, u }] }),
-      writeConcern: this.connection.majority,
-    });
-    if (failure !== undefined) throw toError(failure);
-    return n === 1;
-  }
-
-  private async applyInBulk(changes: readonly DocumentChange[]): Promise<readonly boolean[]> {
-    const { cursor } = await this.connection.runAsAdmin<BulkWriteResponse>((databaseName) => ({
-      bulkWrite: 1,
-      ops: changes.map((change) => {
-        const [filter, updateMods] = [createFilter(change), createUpdate(change)];
-        // The number is the position of the collection in `nsInfo`.
-        return updateMods === null ? { delete: 0, filter } : { update: 0, filter, updateMods };
-      }),
-      nsInfo: [{ ns: `${databaseName}.${this.name}` }],
-      ordered: false,
-      writeConcern: this.connection.majority,
-    }));
-    const results = new Map(cursor.firstBatch.map((result) => [result.idx, result]));
-    return changes.map((_, index) => {
-      const result = results.get(index);
-      if (result?.ok === 1) return result.n === 1;
-      const error = toError(result ?? { errmsg: 'the server did not report the result of a write' });
-      // A permanent error must not reach the other changes, which may have been applied. The refused change has had no
-      // effect, and gets its error when it is repeated alone.
-      if (isLockError(error)) return false;
-      throw error;
-    });
-  }
-
-  /** Deletes a placeholder, unless a writer has taken it over. If that fails, the TTL index deletes it. */
-  private async deletePlaceholder(key: string, version: Version): Promise<void> {
-    const deletes = [{ q: { _id: key, version, isClaimedByWriter: { $exists: false } }, limit: 1 }];
-    await this.run({ delete: this.name, deletes, writeConcern: { w: 1 } }).catch(() => undefined);
   }
 
   /** Runs a command that does not alter the value of any key. */
@@ -256,27 +245,6 @@ export class MongoCollection {
 
 function createRandomId(): bigint {
   return BigInt(randomInt(1, 2 ** 48));
-}
-
-function createPlaceholder(): { readonly version: Version; readonly expiresAt: Date } {
-  return { version: -createRandomId(), expiresAt: new Date(Date.now() + EXPIRY_MARGIN_MS) };
-}
-
-function createFilter({ key, expected }: DocumentChange): Document {
-  return { _id: key, version: expected };
-}
-
-/** Returns the pipeline that writes the new value with the server's time, or null for a deletion. */
-function createUpdate({ next, notify, claimLifetimeMs }: DocumentChange): Document[] | null {
-  if (next === null) return null;
-  const document: Document = { _id: '$_id', ...next, writtenAt: '$$NOW' };
-  // The lifetime counts twice, as in `leaseRule` of cas/lease-expiry.ts, because the server's clock may be set
-  // forward.
-  if (claimLifetimeMs !== undefined) {
-    document['expiresAt'] = { $add: ['$$NOW', Math.ceil(2 * claimLifetimeMs) + EXPIRY_MARGIN_MS] };
-  }
-  if (notify) document['notifyVersion'] = next.version;
-  return [{ $replaceWith: document }];
 }
 
 function toError({ code, errmsg }: StatementError): Error {

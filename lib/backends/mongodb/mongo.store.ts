@@ -1,6 +1,7 @@
+import { randomBytes } from 'node:crypto';
 import { DEFAULT_LOCK_TABLE } from '../../core/contract/default-namespaces.js';
 import { LockBackendError } from '../../errors/lock-backend.error.js';
-import { NotSentError } from '../../errors/not-sent.error.js';
+import { NotSentError, toNotSentError } from '../../errors/not-sent.error.js';
 import {
   hasMethod,
   isName,
@@ -8,13 +9,15 @@ import {
   type OptionRules,
   validateOptions,
 } from '../../utils/validate-options.js';
-import type { CasStore, CasWrite, Version, VersionedValue, WriteResult } from '../cas/cas-store.interface.js';
+import type { CasEdit, CasStore, CasWrite, Version, VersionedValue, WriteResult } from '../cas/cas-store.interface.js';
 import { COMMAND_TIMEOUT_RULE, DRIFT_RATIO_RULE } from '../cas/utils/option-rules.js';
 import { Watchers } from '../cas/utils/watchers.js';
 import { receiveChanges } from './mongo-change-stream.js';
-import { type DocumentChange, MongoCollection, VERSION_BLOCK_SIZE } from './mongo-collection.js';
+import { type Modification, MongoCollection } from './mongo-collection.js';
 import { MAX_CONCURRENT_COMMANDS, MongoConnection } from './mongo-connection.js';
+import { type Change, toEditChange, toWriteChange } from './mongo-updates.js';
 import type { MongoBackendOptions } from './mongo.options.js';
+import { VERSION_BLOCK_SIZE } from './version-counter.js';
 
 const OPTION_RULES: OptionRules<MongoBackendOptions> = {
   url: [
@@ -40,28 +43,27 @@ const OPTION_RULES: OptionRules<MongoBackendOptions> = {
 const MAX_BATCH_SIZE = 64;
 /** The most bytes that the values in one command may have. It is half of MongoDB's limit for a command. */
 const MAX_VALUE_BYTES = 8 * 1024 * 1024;
-/** How many placeholders an insertion tries. It needs a second one only if the first has expired or was rolled back. */
-const MAX_PLACEHOLDERS = 3;
-
-/** A write of a key that has a document. `expected` is the version of its value or of its placeholder. */
-type DocumentWrite = CasWrite & { readonly expected: Version };
+/** How many blocks a write tries. It needs a second one only if its placeholder has expired or was replaced. */
+const MAX_BLOCKS = 3;
 
 /**
  * The compare-and-swap store of `MongoBackend`. Every result rests on a write that has changed a document, and that a
- * majority has confirmed. Even a read is such a write (see `MongoCollection.readOrInsertPlaceholder`).
+ * majority has confirmed. Even a read is such a write (see `MongoCollection.modify`).
  *
  * MongoDB cannot take a number from a counter and insert a document in one step, except in a transaction. If an
  * insertion took its version first, it could be delayed until a higher version has been written and deleted. So an
  * insertion has three steps: it inserts a placeholder, allocates a block of versions, and replaces the placeholder. If
  * the last step succeeds, the key has had no value since before the allocation, so all its earlier versions are lower.
- * An update takes the next version of its block, and allocates a new block when that one is used up.
+ * Usually, one command has all three steps (see `MongoCollection.insert`). An update takes the next version of its
+ * block, and allocates a new block when that one is used up.
  */
 export class MongoStore implements CasStore {
   readonly name = 'mongodb';
   readonly maxConcurrentRequests = MAX_CONCURRENT_COMMANDS;
   readonly deletesExpiredValues = true;
+  readonly watcherId = randomBytes(8).toString('hex');
   /** It is removed if the server turns out to have no change streams, so that waiters poll. */
-  watch?: (key: string, onChange: () => void) => () => void;
+  watch?: (key: string, onChange: (head?: Uint8Array) => void) => () => void;
   private readonly connection: MongoConnection;
   private readonly collection: MongoCollection;
   private readonly watchers: Watchers;
@@ -76,7 +78,9 @@ export class MongoStore implements CasStore {
       this.hasBulkWrite = hasBulkWrite;
       if (!hasChangeStreams) delete this.watch;
     });
-    this.watchers = new Watchers((...receiver) => receiveChanges(this.connection, collection, ...receiver));
+    this.watchers = new Watchers((...receiver) =>
+      receiveChanges(this.connection, collection, this.watcherId, ...receiver),
+    );
     this.watch = (key, onChange) => this.watchers.add(key, onChange);
   }
 
@@ -86,8 +90,7 @@ export class MongoStore implements CasStore {
   }
 
   async read(key: string): Promise<VersionedValue | null> {
-    const document = await this.collection.readOrInsertPlaceholder(key, false);
-    return document.value === undefined ? null : document;
+    return (await this.collection.modify(key).catch((error: Error) => Promise.reject(toNotSentError(error)))).current;
   }
 
   async write(write: CasWrite): Promise<WriteResult> {
@@ -95,26 +98,45 @@ export class MongoStore implements CasStore {
     if (next !== null && next.length > MAX_VALUE_BYTES) {
       throw new LockBackendError(key, 'mongodb: the queue of the key exceeds 8 MiB. Let fewer callers wait for it');
     }
-    if (expected !== null) return this.writeExisting({ ...write, expected });
-    if (next !== null) return this.insert(write);
-    const current = await this.read(key);
-    return current === null ? { ok: true, version: 0n } : { ok: false, current };
+    if (next === null && expected === null) {
+      const current = await this.read(key);
+      return current === null ? { ok: true, version: 0n } : { ok: false, current };
+    }
+    const { outcome, version, current } = await this.apply(
+      key,
+      toWriteChange(write),
+      expected === null ? write : undefined,
+    );
+    return outcome === 'applied' ? { ok: true, version } : { ok: false, current };
   }
 
+  async edit(edit: CasEdit): Promise<VersionedValue | null | undefined> {
+    const { key, append, replace, notify, claimLifetimeMs, expectsValue } = edit;
+    const mayInsert = !expectsValue && append !== undefined && replace === undefined;
+    const insertion = mayInsert
+      ? { key, next: Buffer.from(append.line), expected: null, notify, claimLifetimeMs }
+      : undefined;
+    const { outcome, current } = await this.apply(key, toEditChange(edit), insertion);
+    return outcome === 'applied' ? current : undefined;
+  }
+
+  /** A batch returns no documents, so the process chooses the versions. One block serves all writes that need one. */
   async writeBatch(writes: readonly CasWrite[]): Promise<readonly (WriteResult | undefined)[]> {
-    await this.collection.verify();
+    const { collection } = this;
+    await collection.verify();
     const byteCount = writes.reduce((sum, { next }) => sum + (next?.length ?? 0), 0);
     if (!this.hasBulkWrite || byteCount > MAX_VALUE_BYTES) return writes.map(() => undefined);
     const newKeys = writes.filter(({ expected }) => expected === null).map(({ key }) => key);
-    const placeholders = newKeys.length === 0 ? undefined : await this.collection.insertPlaceholders(newKeys);
-    const results = await this.tryWriteAll(
-      writes.flatMap((write) => {
-        const expected = write.expected ?? placeholders?.get(write.key);
-        return expected === undefined ? [] : { ...write, expected };
-      }),
-    );
+    const placeholder = newKeys.length === 0 ? undefined : await collection.insertPlaceholders(newKeys);
+    const [highest] = writes
+      .filter((write) => getNextVersion(write) === undefined)
+      .map(({ expected }) => expected ?? 0n)
+      .toSorted((a, b) => Number(b - a));
+    const block = highest === undefined ? 0n : await collection.allocateBlock(highest);
+    const numbered = writes.map((write) => ({ write, version: getNextVersion(write) ?? block }));
+    const isApplied = await collection.applyBatch(numbered, placeholder);
     // The backend repeats the other writes alone, which finds the values that they conflict with.
-    return writes.map(({ key }) => results.get(key));
+    return numbered.map(({ version }, index) => (isApplied[index] ? { ok: true, version } : undefined));
   }
 
   list(prefix: string, after?: string): AsyncIterable<string> {
@@ -125,48 +147,22 @@ export class MongoStore implements CasStore {
     await Promise.all([this.watchers.close(), this.connection.close()]);
   }
 
-  /** Takes over the placeholder of another writer if there is one, because that writer may have crashed. */
-  private async insert(write: CasWrite): Promise<WriteResult> {
-    const { key } = write;
-    let expected = (await this.collection.insertPlaceholders([key])).get(key);
-    for (let attempt = 0; attempt < MAX_PLACEHOLDERS; attempt += 1) {
-      const result = expected === undefined ? undefined : await this.tryWrite({ ...write, expected });
-      if (result !== undefined) return result;
-      const document = await this.collection.readOrInsertPlaceholder(key, true);
-      if (document.value !== undefined) return { ok: false, current: document };
-      expected = document.version;
+  /** @param insertion A write that has the same effect if the key has no value, as the caller expects. */
+  private async apply(key: string, change: Change, insertion: CasWrite | undefined): Promise<Modification> {
+    const { collection } = this;
+    let result = (insertion && (await collection.insert(insertion))) ?? (await collection.modify(key, change));
+    for (let blockCount = 0; result.outcome === 'needs-block'; blockCount += 1) {
+      if (blockCount === MAX_BLOCKS) throw new NotSentError(new Error('the document of the key kept disappearing'));
+      const block = { seen: result.version, first: await collection.allocateBlock(result.version) };
+      result = await collection.modify(key, change, block);
     }
-    throw new NotSentError(new Error('other processes kept inserting and deleting the key'));
-  }
-
-  private async writeExisting(write: DocumentWrite): Promise<WriteResult> {
-    const result = await this.tryWrite(write);
-    if (result !== undefined) return result;
-    const current = await this.read(write.key);
-    if (current?.version !== write.expected) return { ok: false, current };
-    throw new NotSentError(new Error('the write went to a server that is no longer the primary'));
-  }
-
-  private async tryWrite(write: DocumentWrite): Promise<WriteResult | undefined> {
-    return (await this.tryWriteAll([write])).get(write.key);
-  }
-
-  /** Returns the results of the successful writes, by key. One new block serves all writes that need one. */
-  private async tryWriteAll(writes: readonly DocumentWrite[]): Promise<ReadonlyMap<string, WriteResult>> {
-    const minimums = writes.filter(needsNewBlock).map(({ expected }) => expected + 1n);
-    const minimum = minimums.reduce((highest, each) => (each > highest ? each : highest), VERSION_BLOCK_SIZE);
-    const block = minimums.length === 0 ? 0n : await this.collection.allocateVersions(minimum);
-    const changes = writes.map((write): DocumentChange => {
-      const version = needsNewBlock(write) ? block : write.expected + 1n;
-      return { ...write, next: write.next && { value: write.next, version } };
-    });
-    const isApplied = await this.collection.applyChanges(changes);
-    const applied = changes.filter((_, index) => isApplied[index]);
-    return new Map(applied.map(({ key, next }) => [key, { ok: true, version: next?.version ?? 0n }]));
+    return result;
   }
 }
 
-/** Returns whether the write replaces a placeholder, or the last version of a block. */
-function needsNewBlock({ next, expected }: DocumentWrite): boolean {
-  return next !== null && (expected < 0n || (expected + 1n) % VERSION_BLOCK_SIZE === 0n);
+/** Returns the version after a write in a batch, or undefined if the write needs a new block. */
+function getNextVersion({ next, expected }: CasWrite): Version | undefined {
+  if (expected === null) return undefined;
+  if (next === null) return expected;
+  return (expected + 1n) % VERSION_BLOCK_SIZE === 0n ? undefined : expected + 1n;
 }

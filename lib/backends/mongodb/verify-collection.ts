@@ -4,10 +4,11 @@ import type { MongoConnection } from './mongo-connection.js';
 /** The versions of the wire protocol that MongoDB 6.0 and 8.0 introduced. */
 const WIRE_VERSIONS = { mongodb6: 17, mongodb8: 25 };
 
-/** The filters that match the values, the placeholders and the counter of `MongoCollection`. */
+/** The filters that match the values, the tombstones, the placeholders and the counter of `MongoCollection`. */
 const OWN_DOCUMENTS = [
-  { _id: { $type: 'string' }, version: { $type: 'long' }, value: { $type: 'binData' }, writtenAt: { $type: 'date' } },
-  { _id: { $type: 'string' }, version: { $type: 'long', $lt: 0 } },
+  { _id: { $type: 'string' }, version: { $type: 'long' }, value: { $exists: true }, writtenAt: { $type: 'date' } },
+  // The version of a placeholder is negative, and that of a tombstone is a time in microseconds.
+  { _id: { $type: 'string' }, version: { $type: 'long' }, $or: [{ version: { $lt: 0 } }, { version: { $gt: 1e14 } }] },
   { _id: 0, block: { $exists: true } },
 ];
 
@@ -22,6 +23,7 @@ interface Hello {
   readonly maxWireVersion: number;
   readonly setName?: string;
   readonly msg?: string;
+  readonly localTime: Date;
 }
 
 interface CollectionInfo {
@@ -45,11 +47,17 @@ export interface CursorResponse<Item> {
  * Checks that the server and the collection can store locks. Creates the collection and its TTL index if they are
  * missing.
  *
+ * @param onServerTime Called as soon as the server has told its time.
  * @throws LockConfigError if the server is too old, or if the collection could confuse, refuse or delete locks, or
  * if the TTL index could delete documents of the application.
  */
-export async function verifyCollection(connection: MongoConnection, name: string): Promise<ServerFeatures> {
-  const { maxWireVersion, setName, msg } = await connection.run<Hello>({ hello: 1 });
+export async function verifyCollection(
+  connection: MongoConnection,
+  name: string,
+  onServerTime: (time: Date) => void,
+): Promise<ServerFeatures> {
+  const { maxWireVersion, setName, msg, localTime } = await connection.run<Hello>({ hello: 1 });
+  onServerTime(localTime);
   if (maxWireVersion < WIRE_VERSIONS.mongodb6) {
     throw new LockConfigError('mongodb: the server is too old. Use MongoDB 6 or later');
   }

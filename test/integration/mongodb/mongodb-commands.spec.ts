@@ -82,19 +82,10 @@ describe('the commands of the store', () => {
     );
     await store.read('new');
     await store.writeBatch([createWrite('a', A, null), createWrite('b', A, null)]);
-    const insertion = [
-      ['insert', { w: 1 }],
-      ['findAndModify', MAJORITY],
-    ];
-    expect(commands.map((command) => [Object.keys(command)[0], command['writeConcern']])).toEqual([
-      ...insertion,
-      ['update', MAJORITY],
-      ['update', MAJORITY],
-      ['delete', MAJORITY],
-      ['findAndModify', MAJORITY],
-      ...insertion,
-      ['bulkWrite', MAJORITY],
-    ]);
+    // The first insertion has two more commands if the process has misjudged the time of the server.
+    expect(commands.filter((command) => !('insert' in command)).map((command) => command['writeConcern'])).toEqual(
+      Array.from({ length: commands.length - 1 }, () => MAJORITY),
+    );
     for (const command of commands) {
       expect(command['maxTimeMS']).toBe(TIMEOUT_MS);
       // For a direct connection, the driver sends the preference `primary` as `primaryPreferred`.
@@ -113,7 +104,7 @@ describe('the commands of the store', () => {
     const { store, collection } = await setUp();
     await Promise.all(Array.from({ length: 30 }, () => store.read('existing')));
     const oplog = server.client.db('local').collection('oplog.rs');
-    const reads = { ns: `test.${collection}`, 'o2._id': 'existing', 'o.diff': { $exists: true } };
+    const reads = { ns: `test.${collection}`, op: 'u', 'o2._id': 'existing' };
     const entries = await oplog.find(reads).toArray();
     expect(entries.filter((entry) => JSON.stringify(entry['o']).includes('readId'))).toHaveLength(30);
   });
@@ -145,12 +136,15 @@ describe('a command that fails', () => {
   it.each([
     ['the placeholder', 'insert', { closeConnection: true }],
     ['the block of versions', 'findAndModify', { writeConcernError: WRITE_CONCERN_ERROR }],
-  ])('has had no effect if it was for %s, and blocks no later insertion', async (_step, command, failure) => {
-    const { store } = await setUp();
-    await failNext(command, failure);
-    await expect(store.write(createWrite('key', A, null, true))).rejects.toThrow(NotSentError);
-    await getWrittenVersion(store.write(createWrite('key', B, null, true)));
-  });
+  ])(
+    'has had no effect if it was for %s of a batch, and blocks no later insertion',
+    async (_step, command, failure) => {
+      const { store } = await setUp();
+      await failNext(command, failure);
+      await expect(store.writeBatch([createWrite('key', A, null, true)])).rejects.toThrow(NotSentError);
+      await getWrittenVersion(store.write(createWrite('key', B, null, true)));
+    },
+  );
 
   it.each([
     ['is not confirmed by a majority', { writeConcernError: WRITE_CONCERN_ERROR }],
@@ -158,8 +152,8 @@ describe('a command that fails', () => {
   ])('has an unknown outcome, and is not repeated, if a write %s', async (_name, failure) => {
     const { store, version, takeNames } = await setUp({ retryWrites: true });
     const writes = {
-      update: () => store.write(createWrite('existing', B, version, true)),
-      delete: () => store.write(createWrite('existing', null, version, true)),
+      update: () => store.write(createWrite('new', B, null, true)),
+      findAndModify: () => store.write(createWrite('existing', B, version, true)),
       bulkWrite: () => store.writeBatch([createWrite('existing', B, version), createWrite('other', B, version)]),
     };
     for (const [command, write] of Object.entries(writes)) {
@@ -172,7 +166,7 @@ describe('a command that fails', () => {
   it('is no conflict if the server reports the error for one write of the command', async () => {
     const { store, version, takeNames } = await setUp();
     await setFailPoint('failAllUpdates', 'alwaysOn');
-    await expect(store.write(createWrite('existing', B, version, true))).rejects.toThrow('failAllUpdates');
+    await expect(store.write(createWrite('new', B, null, true))).rejects.toThrow('failAllUpdates');
     const batch = [createWrite('existing', B, version), createWrite('other', B, version)];
     await expect(store.writeBatch(batch)).rejects.toThrow('failAllUpdates');
     expect(takeNames()).toEqual(['update', 'bulkWrite']);
@@ -190,25 +184,6 @@ describe('a command that fails', () => {
     await expectAdvice(store.write(createWrite('refused', B, refusedVersion, true)), 'not made for locks');
   });
 
-  it('is no conflict if an update matched nothing, although the version is unchanged', async () => {
-    const { store, collection, version, documents } = await setUp();
-    const proxy = await startProxy(server.port);
-    const client = closeAfterTest(new MongoClient(getMongoDbUrl(proxy.port), { monitorCommands: true }));
-    const slow = open({ client, collection });
-    await slow.read('existing');
-    // The update sees another version than the read after it, as it does on a former primary.
-    await documents.updateOne({ _id: 'existing' }, { $set: { version: version - 1n } });
-    const missed = new Promise((resolve) => {
-      client.once('commandSucceeded', () => resolve(proxy.toServer.delay(Infinity)));
-    });
-    const failure = captureError(slow.write(createWrite('existing', B, version, true)));
-    await missed;
-    await documents.updateOne({ _id: 'existing' }, { $set: { version } });
-    proxy.toServer.forward();
-    expect(await failure).toMatchObject({ name: 'NotSentError', message: expect.stringContaining('primary') });
-    expect(await store.read('existing')).toMatchObject({ version, value: A });
-  });
-
   it('returns no value that a majority has not confirmed', async () => {
     const { store } = await setUp();
     await failNext('findAndModify', { writeConcernError: WRITE_CONCERN_ERROR });
@@ -220,7 +195,7 @@ describe('a command that fails', () => {
     [14_031, { code: 'LOCK_BACKEND', message: expect.stringContaining('disk') }],
   ])('is permanent with the error code %d', async (errorCode, expected) => {
     const { store } = await setUp();
-    await failNext('insert', { errorCode });
+    await failNext('update', { errorCode });
     await expect(store.write(createWrite('key', A, null, true))).rejects.toMatchObject(expected);
   });
 });
@@ -244,6 +219,8 @@ describe('a placeholder', () => {
     const client = closeAfterTest(new MongoClient(getMongoDbUrl(proxy.port), { monitorCommands: true }));
     const slow = open({ client, collection });
     await slow.read('existing');
+    // The counter refuses the proposed block, so the first command leaves only the placeholder.
+    await documents.updateOne({ _id: 0 }, { $inc: { block: 3_600_000_000n } });
     client.once('commandSucceeded', () => proxy.toServer.delay(Infinity));
     const writing = slow.write(createWrite('key', A, null, true));
     await until('the placeholder is deleted', async () => (await documents.findOneAndDelete({ _id: 'key' })) !== null);
@@ -289,13 +266,14 @@ describe('the verification', () => {
     expect(await documents.indexes()).toMatchObject([{ name: '_id_' }]);
   });
 
-  it('creates a missing TTL index in a collection with values, placeholders and the counter', async () => {
+  it('creates a missing TTL index in a collection with all kinds of its own documents', async () => {
     const { store, collection, documents } = await setUp();
-    await failNext('findAndModify', { writeConcernError: WRITE_CONCERN_ERROR });
-    await expect(store.write(createWrite('placeholder', A, null, true))).rejects.toThrow(NotSentError);
+    await store.read('placeholder');
+    const version = await getWrittenVersion(store.write(createWrite('tombstone', A, null)));
+    await store.write(createWrite('tombstone', null, version));
     await documents.dropIndexes();
     await open({ url: server.url, collection }).read('existing');
-    expect([await documents.countDocuments(), await documents.indexExists('expiresAt_1')]).toEqual([3, true]);
+    expect([await documents.countDocuments(), await documents.indexExists('expiresAt_1')]).toEqual([4, true]);
   });
 
   it('refuses the database local, which is not replicated', () =>

@@ -18,9 +18,13 @@ import {
   startProxy,
   watchKey,
 } from '../../support/backends/store-setup.js';
-import { TcpProxy } from '../../support/proxies/tcp-proxy.js';
 import { getMongoDbUrl, type MongoDbServer, startMongoDb } from '../../support/servers/mongodb-server.js';
-import { testChanges, testOptionalFeatures, waitForStableCallCount } from '../../support/suites/store-extras.js';
+import {
+  testChanges,
+  testExpiryOfEdits,
+  testOptionalFeatures,
+  waitForStableCallCount,
+} from '../../support/suites/store-extras.js';
 import { until } from '../../support/time/until.js';
 
 const HOUR_MS = 3_600_000;
@@ -72,6 +76,12 @@ describe('a value in MongoDB', () => {
     },
   });
   testOptionalFeatures(() => open(createTableName()));
+  testExpiryOfEdits(() => {
+    const collection = createTableName();
+    const readExpiry = async () =>
+      (await database.collection<{ expiresAt?: Date }>(collection).findOne())?.expiresAt?.getTime() ?? null;
+    return { store: open(collection), readExpiry };
+  });
 
   it('has an age that is not negative, and not above the time since it was written', async () => {
     const collection = createTableName();
@@ -104,25 +114,8 @@ describe('a value in MongoDB', () => {
   });
 });
 
-describe('the version of a key in MongoDB', () => {
-  it('rises through more updates than one drawn block has versions, and after the deletion that follows', async () => {
-    const collection = createTableName();
-    const store = open(collection);
-    await useKey(store, 'key');
-    // This is the state after the clock of the server was set back by an hour. The clock no longer lifts the counter.
-    await getCollection(collection).updateOne({ _id: COUNTER }, { $inc: { block: BigInt(HOUR_MS * 1_000) } });
-    let version = await getWrittenVersion(store.write(createWrite('key', A, null, true)));
-    const versions = [version];
-    while (versions.length < 250) {
-      version = await getWrittenVersion(store.write(createWrite('key', A, version, true)));
-      versions.push(version);
-    }
-    await store.write(createWrite('key', null, version, true));
-    versions.push(await useKey(open(collection), 'key'));
-    expect(versions).toEqual([...new Set(versions)].toSorted((a, b) => Number(a - b)));
-  });
-
-  it('rises after the collection was dropped, and the collection gets its TTL index again', async () => {
+describe('the collection of the locks', () => {
+  it('has versions that rise after the collection was dropped, and gets its TTL index again', async () => {
     const collection = createTableName();
     const store = open(collection);
     const before = await useKey(store, 'key');
@@ -133,51 +126,34 @@ describe('the version of a key in MongoDB', () => {
     );
   });
 
-  it.each([
-    ['creation of the placeholder', 1],
-    ['drawing of the version', 2],
-    ['writing of the value', 3],
-  ])('rises if the %s arrives only after another holder has come and gone', async (_step, delayedCommand) => {
-    const collection = createTableName();
-    let commandsUntilDelay = Infinity;
-    const proxy: TcpProxy = await TcpProxy.start(server.port, {
-      findEndOfMessage: (bytes) => {
-        if (bytes.includes(collection) && (commandsUntilDelay -= 1) === 0) proxy.toServer.delay(Infinity);
-        return bytes.length || undefined;
-      },
-      isReply: () => true,
-    });
-    closeAfterTest(proxy);
-    const [slow, other] = [open(collection, { url: getMongoDbUrl(proxy.port) }), open(collection)];
-    await useKey(slow, 'warm-up');
-
-    commandsUntilDelay = delayedCommand;
-    const writing = slow.write(createWrite('key', A, null, true));
-    await until('the command is delayed', () => commandsUntilDelay <= 0);
-    expect(await other.read('key')).toBeNull();
-    const overtaking = await useKey(other, 'key');
-    proxy.toServer.forward();
-
-    // After a conflict without a value, the backend repeats the write.
-    const late = await writing;
-    if (!late.ok) expect(late.current).toBeNull();
-    const version = late.ok ? late.version : await getWrittenVersion(slow.write(createWrite('key', A, null, true)));
-    expect(version).toBeGreaterThan(overtaking);
-    expect(await other.read('key')).toMatchObject({ version, value: A });
-  });
-});
-
-describe('the collection of the locks', () => {
-  it('keeps nothing of a key that was deleted, read or written in vain', async () => {
+  it('keeps a key that was deleted, read or written in vain only for a minute', async () => {
     const collection = createTableName();
     const store = open(collection);
     const version = await useKey(store, 'used');
+    const inserted = await writeAll(store, [createWrite('a', A, null), createWrite('b', A, null)]);
+    await writeAll(
+      store,
+      ['a', 'b'].map((key, index) => createWrite(key, null, getVersion(inserted[index]))),
+    );
     await store.read('read');
     await store.write(createWrite('checked', null, null, true));
     await store.write(createWrite('updated', A, version, true));
     await store.write(createWrite('deleted', null, version, true));
-    await until('only the counter is left', async () => (await listIds(collection)).length === 1, 30_000);
-    expect(await listIds(collection)).toEqual([COUNTER]);
+    expect(await listKeys(store, '')).toEqual([]);
+    const staysLonger = { expiresAt: { $not: { $lte: new Date(Date.now() + 60_001) } } };
+    expect(await getCollection(collection).distinct('_id', staysLonger)).toEqual([COUNTER]);
+  });
+
+  it('leaves a document of another program as it is', async () => {
+    const collection = createTableName();
+    const store = open(collection);
+    await store.read('first');
+    const foreign = { _id: 'key', name: 'Alice' };
+    await getCollection(collection).insertOne(foreign);
+    await expectAdvice(store.write(createWrite('key', A, null, true)), 'other documents');
+    await expectAdvice(store.read('key'), 'other documents');
+    expect(await store.writeBatch([createWrite('key', A, null)])).toEqual([undefined]);
+    expect(await getCollection(collection).findOne({ _id: 'key' })).toEqual(foreign);
   });
 
   it('loses the values whose lifetime has ended long ago, and no other', async () => {

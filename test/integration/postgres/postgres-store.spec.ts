@@ -266,7 +266,14 @@ describe('a write', () => {
     const inserted = await getWrittenVersion(store.write(createWrite('key', A, null)));
     const [updated] = await store.writeBatch([createWrite('key', B, inserted)]);
     await store.write(createWrite('key', null, getVersion(updated)));
-    const edit = { key: 'key', replace: undefined, append: undefined, notify: false, claimLifetimeMs: 1_000 };
+    const edit = {
+      key: 'key',
+      replace: undefined,
+      append: undefined,
+      expectsValue: true,
+      notify: false,
+      claimLifetimeMs: 1_000,
+    };
     await store.edit({ ...edit, append: { prefix: '\na', line: '\na' } });
     await store.edit({ ...edit, replace: { prefix: '\na', line: '' } });
     const { rows } = await server.admin.query(`SELECT value FROM ${table}_settings`);

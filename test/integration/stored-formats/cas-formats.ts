@@ -21,6 +21,8 @@ export interface RawStore {
   plant(key: string, value: string): Promise<bigint>;
   /** Advances the counter of versions, and returns a version that all later ones must exceed. */
   advanceCounter(): Promise<bigint>;
+  /** What follows the process in the line of an exclusive claim. Default: nothing. */
+  readonly watcherFields?: readonly unknown[];
 }
 
 /** Stand for the version and the time of the write that has stored the queue. */
@@ -47,6 +49,7 @@ export function testCasFormats(raw: RawStore): void {
   const [id, number, age] = [expect.any(String), expect.any(Number), expect.stringMatching(/^[ \d]{11}$/)];
   /** A number if a later edit has replaced the placeholder. */
   const any = expect.anything();
+  const exclusive = [OWN_PROCESS, ...(raw.watcherFields ?? [])];
 
   it('writes a holder, a shared waiter and an evicted claim', async () => {
     const locks = openLocks(raw.openBackend());
@@ -54,13 +57,13 @@ export function testCasFormats(raw: RawStore): void {
     const version = Number((await raw.read('order:1'))?.version);
     expect(lock.fencingToken).toBe(BigInt(version) * 1_024n);
     expect(await readQueue('order:1')).toEqual([
-      [id, THIS_VERSION, THIS_VERSION, QUEUED, THIS_TIME, 1, 600_000, number, 0, ZERO_AGE, OWN_PROCESS],
+      [id, THIS_VERSION, THIS_VERSION, QUEUED, THIS_TIME, 1, 600_000, number, 0, ZERO_AGE, ...exclusive],
     ]);
 
     const waiting = openLocks(raw.openBackend()).acquire('order:1', { ...PATIENT, mode: 'shared' });
     await until('the second caller waits', async () => (await readQueue('order:1')).length === 2);
     expect(await readQueue('order:1')).toEqual([
-      [id, version, version, QUEUED, any, 1, 600_000, number, 0, age, OWN_PROCESS],
+      [id, version, version, QUEUED, any, 1, 600_000, number, 0, age, ...exclusive],
       [id, THIS_VERSION, THIS_VERSION, QUEUED, THIS_TIME, 0, 600_000, number, 0, ZERO_AGE, OWN_PROCESS],
     ]);
     await lock.release();
@@ -79,7 +82,7 @@ export function testCasFormats(raw: RawStore): void {
 
   it('is blocked by a stored holder, also if its entry has a field of a later version', async () => {
     const entry = ['other', THIS_VERSION, THIS_VERSION, QUEUED, THIS_TIME, 1, 600_000, Date.now(), 0, ZERO_AGE];
-    const version = await raw.plant('order:3', formatQueue([...entry, OTHER_PROCESS, 0, 'later']));
+    const version = await raw.plant('order:3', formatQueue([...entry, OTHER_PROCESS, 0, 'watcher', 'later']));
     await expectHeldByOther(openLocks(raw.openBackend()), 'order:3', version);
   });
 
@@ -120,7 +123,7 @@ export function testCasFormats(raw: RawStore): void {
     const target = { key: 'seat:8', owner: 'alice' };
     const withTime = [...reservation, expect.stringMatching(/^[ \d]{13}$/)];
     expect(await openLocks(raw.openBackend()).runWithReservation(target, PATIENT, () => readQueue('seat:8'))).toEqual([
-      [id, THIS_VERSION, THIS_VERSION, QUEUED, THIS_TIME, 1, number, number, 0, ZERO_AGE, OWN_PROCESS],
+      [id, THIS_VERSION, THIS_VERSION, QUEUED, THIS_TIME, 1, number, number, 0, ZERO_AGE, ...exclusive],
       ['reserved', 7, number, QUEUED, THIS_TIME, 1, 500_000, number, 0, age, 0, withTime],
       ['waiter', 8, number, NEEDS_RENUMBERING, THIS_TIME, 1, 600_000, number, 0, age, 0],
     ]);

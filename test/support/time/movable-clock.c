@@ -4,6 +4,7 @@
  */
 #define _GNU_SOURCE
 #include <fcntl.h>
+#include <pthread.h>
 #include <stdlib.h>
 #include <sys/mman.h>
 #include <sys/syscall.h>
@@ -53,4 +54,23 @@ time_t time(time_t *to) {
   clock_gettime(CLOCK_REALTIME, &now);
   if (to) *to = now.tv_sec;
   return now.tv_sec;
+}
+
+/*
+ * The kernel does not know the offset, so a thread of MongoDB would spin, or sleep for hours. A wait for a time of the
+ * wall clock therefore wakes up spuriously at intervals, and its caller then looks at the shifted clock again.
+ */
+int pthread_cond_timedwait(pthread_cond_t *condition, pthread_mutex_t *mutex, const struct timespec *deadline) {
+  const long long interval = 200000000;
+  if (deadline->tv_sec < 1000000000) return pthread_cond_clockwait(condition, mutex, CLOCK_MONOTONIC, deadline);
+  struct timespec now;
+  clock_gettime(CLOCK_REALTIME, &now);
+  long long seconds = deadline->tv_sec - now.tv_sec;
+  long long left = seconds > 1 ? interval + 1 : seconds * 1000000000LL + deadline->tv_nsec - now.tv_nsec;
+  syscall(SYS_clock_gettime, CLOCK_MONOTONIC, &now);
+  long long end = now.tv_sec * 1000000000LL + now.tv_nsec + (left < 0 ? 0 : left > interval ? interval : left);
+  now.tv_sec = end / 1000000000LL;
+  now.tv_nsec = end % 1000000000LL;
+  int result = pthread_cond_clockwait(condition, mutex, CLOCK_MONOTONIC, &now);
+  return left > interval ? 0 : result;
 }

@@ -22,7 +22,7 @@ export const editsCases: readonly StoreCase[] = [
       const { version } = await readValue(store, 'key');
       assert.equal(await edit(store, replace('\nba,')), null);
       assertValue(await other.read('key'), null);
-      assert.equal(await edit(store, append('a')), '\na,');
+      assert.equal(await edit(store, { ...append('a'), expectsValue: true }), '\na,');
       assertRising(version, (await readValue(store, 'key')).version);
     },
   },
@@ -115,6 +115,7 @@ export async function edit(store: CasStore, change: Partial<CasEdit>): Promise<s
 
 async function tryEdit(store: CasStore, change: Partial<CasEdit>): Promise<string | null | undefined> {
   const defaults = { key: 'key', replace: undefined, append: undefined, notify: true, claimLifetimeMs: 600_000 };
-  const result = await store.edit?.({ ...defaults, ...change });
+  // The hint is often wrong, which must not matter.
+  const result = await store.edit?.({ ...defaults, expectsValue: change.replace !== undefined, ...change });
   return result && Buffer.from(result.value).toString();
 }
