@@ -8,6 +8,7 @@ import { type RunSettings } from './rounds.js';
 import { otherBackends } from './scenarios/backends.js';
 import { busyKeyOnDatabases } from './scenarios/busy-key-on-databases.js';
 import { busyKey } from './scenarios/busy-key.js';
+import { freeKeys } from './scenarios/free-keys.js';
 import { heldLocks } from './scenarios/held-locks.js';
 import { httpOnDatabases } from './scenarios/http-on-databases.js';
 import { httpOnRedis } from './scenarios/http-on-redis.js';
@@ -18,8 +19,9 @@ import { readRedisVersion } from './versions.js';
 const scenarios: readonly Scenario[] = [
   ...httpOnRedis,
   ...httpOnDatabases,
+  ...freeKeys,
   busyKey,
-  busyKeyOnDatabases,
+  ...busyKeyOnDatabases,
   slowCommits,
   heldLocks,
   otherBackends,

@@ -11,6 +11,8 @@ export interface MeasurementOptions<Name extends Contender = Contender> {
   readonly forMs: number;
   /** Number of callers, or of held locks. */
   readonly count: number;
+  /** Whether each lock on a free key has a new key. Default: each caller keeps its key. */
+  readonly newKeys?: boolean;
 }
 
 const SECTION_MS = 1;
@@ -21,6 +23,7 @@ const BATCH_SIZE = 200;
 const connected = new Map<string, Run | Promise<Run>>();
 /** Kept, so that the garbage collector does not free the locks. */
 const held: unknown[] = [];
+let keyCount = 0;
 
 /** The kinds of measurements. Each runs in one process, and returns figures that can be sent to another one. */
 export const measurements = {
@@ -34,14 +37,14 @@ export const measurements = {
     const callers = Array.from({ length: options.count }, async (_, caller) => {
       const key = `bench:${options.contender}:${caller}`;
       while (!isOver) {
-        await run(key, nothing);
+        await run(options.newKeys ? `bench:${process.pid}:${(keyCount += 1)}` : key, nothing);
         locks += 1;
         // Not after each lock, because reading the clock takes a tenth of the time of a lock in memory.
         if (locks % 10 === 0) isOver = performance.now() - startedAt >= options.forMs;
       }
     });
     await Promise.all(callers);
-    return { perSecond: (locks * 1_000) / (performance.now() - startedAt) };
+    return { locks, perSecond: (locks * 1_000) / (performance.now() - startedAt) };
   },
 
   /** All callers want one key again and again. Each has at least one section. */
@@ -82,9 +85,11 @@ export const measurements = {
     const bytes = (measureHeapBytes() - before) / count;
     const delays = monitorEventLoopDelay({ resolution: 1 });
     delays.enable();
+    const cpuBefore = process.cpuUsage();
     await sleep(forMs);
+    const { user, system } = process.cpuUsage(cpuBefore);
     delays.disable();
-    return { heapBytes: bytes, longestStallMs: delays.max / 1e6 };
+    return { heapBytes: bytes, longestStallMs: delays.max / 1e6, cpuMicros: (user + system) / count };
   },
 };
 
@@ -92,7 +97,7 @@ export type Measurements = typeof measurements;
 
 /** Returns the connection of a contender, which all its measurements with as many callers use. */
 function connect({ contender, url, count }: MeasurementOptions): Run | Promise<Run> {
-  const name = `${contender} ${count}`;
+  const name = `${contender} ${url} ${count}`;
   const run = connected.get(name) ?? contenders[contender](url, count);
   connected.set(name, run);
   return run;

@@ -16,6 +16,14 @@ export async function createBackend(url: string): Promise<LockBackend> {
     const { MongoBackend } = await import('nestjs-locked/mongodb');
     return new MongoBackend(options);
   }
+  if (url.startsWith('zookeeper:')) {
+    const { ZooKeeperBackend } = await import('nestjs-locked/zookeeper');
+    return new ZooKeeperBackend({ connect: new URL(url).host, sessionTimeoutMs: COMMAND_TIMEOUT_MS });
+  }
+  if (url.startsWith('http:')) {
+    const { EtcdBackend } = await import('nestjs-locked/etcd');
+    return new EtcdBackend(options);
+  }
   const { RedisBackend } = await import('nestjs-locked/redis');
   return new RedisBackend(options);
 }

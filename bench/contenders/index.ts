@@ -1,10 +1,21 @@
 import { handWritten } from './hand-written.js';
 import { type Open } from './contender.js';
+import { coordinationServices } from './coordination-services.js';
 import { holdNestjsLocked, nestjsLocked } from './nestjs-locked.js';
 import { holdSemaphores, peers } from './peers.js';
+import { transactions } from './transactions.js';
 
 /** All contenders by their names, which can be sent to another process. */
-export const contenders = { ...nestjsLocked, 'by hand': handWritten.onRedis, ...peers } satisfies Record<string, Open>;
+export const contenders = {
+  ...nestjsLocked,
+  'by hand': handWritten.onRedis,
+  ...peers,
+  'by hand on MongoDB': handWritten.onMongoDb,
+  'the recipe of ZooKeeper': coordinationServices.onZooKeeper,
+  'the lock service of etcd': coordinationServices.onEtcd,
+  'transaction: true': transactions.fenced,
+  pg_advisory_xact_lock: transactions.advisory,
+} satisfies Record<string, Open>;
 
 export type Contender = keyof typeof contenders;
 

@@ -5,17 +5,16 @@ import { BasicTracerProvider, NoopSpanProcessor } from '@opentelemetry/sdk-trace
 import { PrometheusExporter } from '@opentelemetry/exporter-prometheus';
 import type { LockBackend } from 'nestjs-locked/backend';
 import { LockManager } from 'nestjs-locked';
-import { EtcdBackend } from 'nestjs-locked/etcd';
 import { SqliteBackend } from 'nestjs-locked/sqlite';
 import { MemoryBackend } from 'nestjs-locked/memory';
 import { observeLocks } from 'nestjs-locked/opentelemetry';
 import { RedisBackend } from 'nestjs-locked/redis';
-import { ZooKeeperBackend } from 'nestjs-locked/zookeeper';
 import { COMMAND_TIMEOUT_MS, type Open, WAIT_TIMEOUT_MS, type Run } from './contender.js';
+import { createBackend } from './create-backend.js';
 
 /** nestjs-locked on each backend. All of them call `run`, as `@Locked` does. */
 export const nestjsLocked = {
-  'nestjs-locked': (url) => runOn(redis(url)),
+  'nestjs-locked': async (url) => runOn(await createBackend(url)),
   memory: () => runOn(new MemoryBackend()),
   'memory, with metrics': () => runObserved(),
   'memory, with metrics and traces': () => {
@@ -24,8 +23,6 @@ export const nestjsLocked = {
     return runObserved();
   },
   SQLite: (file) => runOn(new SqliteBackend({ file })),
-  etcd: (url) => runOn(new EtcdBackend({ url })),
-  ZooKeeper: (connect) => runOn(new ZooKeeperBackend({ connect })),
 } satisfies Record<string, Open>;
 
 /** Returns a function that acquires a lock and keeps it. */

@@ -1,19 +1,16 @@
-import { execFileSync, spawnSync } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { startEtcd } from '../../test/support/servers/etcd-server.js';
-import { startZooKeeperServer } from '../../test/support/servers/zookeeper-server.js';
 import { type Contender } from '../contenders/index.js';
 import { formatEstimate, type Scenario } from '../page.js';
 import { reportProgress } from '../report-progress.js';
 import { estimate, type RunSettings, runRounds } from '../rounds.js';
-import { readPackageVersions, readProgramVersion } from '../versions.js';
+import { readPackageVersions } from '../versions.js';
 import { Worker } from '../worker.js';
 
 interface Backend {
   readonly name: Contender;
-  /** Starts the server, if the backend has one. */
+  /** Creates the file, if the backend has one. */
   readonly start?: () => Promise<{ readonly url: string; stop(): Promise<unknown> }>;
 }
 
@@ -23,23 +20,19 @@ const backends: readonly Backend[] = [
   { name: 'memory, with metrics and traces' },
   // Node 20 has no node:sqlite.
   ...(process.getBuiltinModule('node:sqlite') === undefined ? [] : [{ name: 'SQLite', start: newFile } as const]),
-  { name: 'etcd', start: () => startEtcd() },
 ];
 
 export const otherBackends: Scenario = {
   name: 'backends',
-  title: 'Other backends',
+  title: 'Backends without a server',
   onRedis: false,
   async measure(_redisUrl, settings) {
     const results = [];
     for (const backend of backends) results.push(await measureBackend(backend, settings));
-    const hasDriver = setUpZooKeeperDriver();
-    if (hasDriver) results.push(await measureBackend({ name: 'ZooKeeper', start: startZooKeeper }, settings));
     return {
       text:
-        'Callers of one process lock free keys in a loop, without an HTTP server. Only etcd and ZooKeeper wait for the ' +
-        'disk here. Metrics and traces are those of `nestjs-locked/opentelemetry`, without an exporter. ' +
-        (hasDriver ? '' : 'ZooKeeper is left out, because its driver was built for another version of Node. ') +
+        'Callers of one process lock free keys in a loop, without an HTTP server. Metrics and traces are those of ' +
+        '`nestjs-locked/opentelemetry`, without an exporter. ' +
         `Rounds: ${settings.rounds}.`,
       chart: {
         title: 'Time of a lock, one caller, µs',
@@ -50,10 +43,7 @@ export const otherBackends: Scenario = {
         'one caller, µs for a lock': formatEstimate(micros),
         '64 callers, locks/s': formatEstimate(perSecond),
       })),
-      versions: [
-        `etcd ${readProgramVersion('etcd')}`,
-        ...readPackageVersions(['zookeeper', '@opentelemetry/sdk-metrics']),
-      ],
+      versions: readPackageVersions(['@opentelemetry/sdk-metrics']),
     };
   },
 };
@@ -76,20 +66,6 @@ async function measureBackend({ name, start }: Backend, settings: RunSettings) {
   } finally {
     await server?.stop();
   }
-}
-
-/** Returns whether this version of Node can load the driver, which is built for only one version. */
-function setUpZooKeeperDriver(): boolean {
-  // npm installs packages without their scripts here, so the driver must be built.
-  const tool = join(import.meta.dirname, '../../tools/setup.mjs');
-  execFileSync(process.execPath, [tool, 'zookeeper'], { stdio: 'inherit' });
-  return spawnSync(process.execPath, ['--eval', 'require("zookeeper")'], { cwd: import.meta.dirname }).status === 0;
-}
-
-async function startZooKeeper() {
-  // With the ticks of the tests, sessions would end when the machine is busy.
-  const server = await startZooKeeperServer({ tickMs: 2_000 });
-  return { url: server.connect, stop: () => server.stop() };
 }
 
 async function newFile() {

@@ -1,97 +1,104 @@
-import { startMariaDb } from '../../test/support/servers/mariadb-server.js';
-import { startMongoDb } from '../../test/support/servers/mongodb-server.js';
-import { startPostgres } from '../../test/support/servers/postgres-server.js';
-import { startRedisServer } from '../../test/support/servers/redis-server.js';
-import { MONGODB_VERSION } from '../../tools/requirements.mjs';
 import { POLL_MS } from '../contenders/contender.js';
 import { HOLD_MS } from '../contention/callers.js';
 import { DELAY_MS, Replicas, type ReplicasOptions } from '../contention/replicas.js';
-import { type Database, type DatabaseContender, setups } from '../contention/setups.js';
+import { type DatabaseContender, setups } from '../contention/setups.js';
 import { formatEstimate, formatNumber, type Scenario } from '../page.js';
 import { reportProgress } from '../report-progress.js';
 import { estimate, runRounds, type RunSettings } from '../rounds.js';
-import { readPackageVersions, readProgramVersion, readRedisVersion } from '../versions.js';
+import { type Database, durableServers, type Server } from '../servers.js';
 
 type Load = Pick<ReplicasOptions, 'count' | 'inBursts'>;
-type Servers = Readonly<Record<Database, { readonly url: string }>>;
 
 const LOADS: readonly Load[] = [
   { count: 2, inBursts: false },
   { count: 8, inBursts: false },
   { count: 32, inBursts: false },
+  { count: 8, inBursts: true },
   { count: 32, inBursts: true },
 ];
 
-/** Enough for a full pool in each replica. */
-const MAX_CONNECTIONS = 500;
+export const busyKeyOnDatabases = [
+  createScenario(
+    { name: 'busy-database', title: 'A busy key on a database' },
+    ['Redis', 'PostgreSQL', 'MariaDB', 'MongoDB'],
+    '`pg_advisory_lock` and `GET_LOCK` write nothing. By hand, a lock is `insertOne`, repeated every ' +
+      `${POLL_MS} ms, then \`deleteOne\`.`,
+  ),
+  createScenario(
+    { name: 'busy-service', title: 'A busy key on ZooKeeper and etcd' },
+    ['ZooKeeper', 'etcd'],
+    'The recipe of ZooKeeper uses the same driver as nestjs-locked.',
+  ),
+];
 
-const contenders = Object.keys(setups) as DatabaseContender[];
-
-export const busyKeyOnDatabases: Scenario = {
-  name: 'busy-database',
-  title: 'A busy key on a database',
-  onRedis: false,
-  async measure(_redisUrl, settings) {
-    const servers = {
-      Redis: await startRedisServer({ config: { appendonly: 'yes', appendfsync: 'always' } }),
-      PostgreSQL: await startPostgres({ fsync: 'on', max_connections: MAX_CONNECTIONS }),
-      MariaDB: await startMariaDb(['--innodb-flush-log-at-trx-commit=1', `--max-connections=${MAX_CONNECTIONS}`]),
-      MongoDB: await startMongoDb(),
-    };
-    try {
-      const results = [];
-      for (const load of LOADS) results.push({ ...load, samples: await measureLoad(load, servers, settings) });
-      const plotted = results.filter(({ inBursts }) => !inBursts);
-      const getLine = (name: DatabaseContender) =>
-        plotted.map(({ samples }) => estimate(samples(name, 'percentOfLimit')).value);
-      return {
-        text:
-          `Each replica has one caller, which wants the same key again and again, and holds it for ${HOLD_MS} ms. In ` +
-          'a burst, all replicas ask once at the same moment, and the next burst starts when all have had the key. ' +
-          'The replicas of a contender share a process, but no connections. A proxy delays what the server sends by ' +
-          `${DELAY_MS} ms, and counts each chunk of bytes that it forwards to the server as a request. All servers ` +
-          'wait for the disk when they commit, but `pg_advisory_lock` and `GET_LOCK` write nothing. By hand, a lock ' +
-          `is \`insertOne\`, repeated every ${POLL_MS} ms, then \`deleteOne\`.\n\n` +
-          'A key needs one round trip to pass from one replica to the next, so the limit is one section for each ' +
-          `hold and round trip. Both times are measured in each round. Rounds: ${settings.rounds}.`,
-        chart: {
-          title: 'Sections per second, % of the limit',
-          xAxis: { title: 'replicas', values: plotted.map(({ count }) => count) },
-          lines: Object.fromEntries(contenders.map((name) => [name, getLine(name)])),
-        },
-        rows: results.flatMap(({ samples, ...load }) =>
-          contenders.map((name) => ({
-            '': name,
-            replicas: describeLoad(load),
-            '% of the limit': formatEstimate(estimate(samples(name, 'percentOfLimit'))),
-            'requests for a section': formatEstimate(estimate(samples(name, 'requests'))),
-            'sections/s': formatNumber(estimate(samples(name, 'perSecond')).value),
-            'hold, ms': formatNumber(estimate(samples(name, 'holdMs')).value),
-            'round trip, ms': formatNumber(estimate(samples(name, 'roundTripMs')).value),
-          })),
-        ),
-        versions: [
-          `Redis ${await readRedisVersion(servers.Redis.url)}`,
-          `PostgreSQL ${readProgramVersion('postgres')}`,
-          `MariaDB ${readProgramVersion('mariadbd')}`,
-          `MongoDB ${MONGODB_VERSION}`,
-          ...readPackageVersions(['ioredis', 'pg', 'mysql2', 'mongodb']),
-        ],
-      };
-    } finally {
-      await Promise.all(Object.values(servers).map((server) => server.stop()));
-    }
-  },
-};
+function createScenario(
+  names: Pick<Scenario, 'name' | 'title'>,
+  databases: readonly Database[],
+  description: string,
+): Scenario {
+  const contenders = (Object.keys(setups) as DatabaseContender[]).filter((name) =>
+    databases.includes(setups[name].database),
+  );
+  return {
+    ...names,
+    onRedis: false,
+    async measure(_redisUrl, settings) {
+      const servers = new Map<Database, Server>();
+      try {
+        for (const database of databases) servers.set(database, await durableServers[database]());
+        const results = [];
+        for (const load of LOADS)
+          results.push({ ...load, samples: await measureLoad(load, contenders, servers, settings) });
+        const plotted = results.filter(({ inBursts }) => !inBursts);
+        const getLine = (name: DatabaseContender) =>
+          plotted.map(({ samples }) => estimate(samples(name, 'percentOfLimit')).value);
+        return {
+          text:
+            `Each replica has one caller, which wants the same key again and again, and holds it for ${HOLD_MS} ms. In ` +
+            'a burst, all replicas ask once at the same moment, and the next burst starts when all have had the key. ' +
+            'The replicas of a contender share a process, but no connections. A proxy delays what the server sends by ' +
+            `${DELAY_MS} ms, and counts each chunk of bytes that it forwards to the server as a request. All servers ` +
+            `wait for the disk when they commit. ${description}\n\n` +
+            'A key needs one round trip to pass from one replica to the next, so the limit is one section for each ' +
+            `hold and round trip. Both times are measured in each round. Rounds: ${settings.rounds}.`,
+          chart: {
+            title: 'Sections per second, % of the limit',
+            xAxis: { title: 'replicas', values: plotted.map(({ count }) => count) },
+            lines: Object.fromEntries(contenders.map((name) => [name, getLine(name)])),
+          },
+          rows: results.flatMap(({ samples, ...load }) =>
+            contenders.map((name) => ({
+              '': name,
+              replicas: describeLoad(load),
+              '% of the limit': formatEstimate(estimate(samples(name, 'percentOfLimit'))),
+              'requests for a section': formatEstimate(estimate(samples(name, 'requests'))),
+              'sections/s': formatNumber(estimate(samples(name, 'perSecond')).value),
+              'hold, ms': formatNumber(estimate(samples(name, 'holdMs')).value),
+              'round trip, ms': formatNumber(estimate(samples(name, 'roundTripMs')).value),
+            })),
+          ),
+          versions: [...servers.values()].flatMap(({ versions }) => versions),
+        };
+      } finally {
+        await Promise.all(Array.from(servers.values(), (server) => server.stop()));
+      }
+    },
+  };
+}
 
 /** Starts new replicas for each contender, and measures them in alternating rounds. */
-async function measureLoad(load: Load, servers: Servers, settings: RunSettings) {
+async function measureLoad(
+  load: Load,
+  contenders: readonly DatabaseContender[],
+  servers: ReadonlyMap<Database, Server>,
+  settings: RunSettings,
+) {
   reportProgress(`  replicas: ${describeLoad(load)}`);
   // Long enough for several cycles of the largest number of replicas.
   const forMs = settings.measurementMs * 3;
   const started = new Map<DatabaseContender, Replicas>();
   const samples = await runRounds(contenders, settings, async (contender) => {
-    const { url } = servers[setups[contender].database];
+    const { url } = servers.get(setups[contender].database)!;
     const replicas = started.get(contender) ?? (await Replicas.start({ ...load, contender, url, forMs }));
     started.set(contender, replicas);
     return replicas.measure();

@@ -26,15 +26,17 @@ export const heldLocks: Scenario = {
       text:
         `One process holds ${formatNumber(LOCKS)} locks on Redis for ${HOLD_MS / 1_000} s, with the default lease of ` +
         '10 s. In this time, nestjs-locked renews each lock three times, and redis-semaphore once. The other packages ' +
-        'renew a lock only while they run a function. A stall is the time between two calls of a timer of 1 ms.',
+        'renew a lock only while they run a function. A stall is the time between two calls of a timer of 1 ms. The ' +
+        'CPU time is that of the whole process, with this timer.',
       chart: {
         title: 'Longest stall of the event loop, ms',
         bars: Object.fromEntries(results.map(({ contender, stallMs }) => [contender, stallMs.value])),
       },
-      rows: results.map(({ contender, stallMs, heapBytes, processes }) => ({
+      rows: results.map(({ contender, stallMs, heapBytes, cpuMicros, processes }) => ({
         '': contender,
         'longest stall of the event loop, ms': formatEstimate(stallMs),
         'heap for a lock, bytes': formatEstimate(heapBytes),
+        'CPU for a lock and a lease, µs': formatEstimate(cpuMicros),
         processes: String(processes),
       })),
       versions: readPackageVersions(['ioredis', 'redis-semaphore']),
@@ -54,6 +56,7 @@ async function measureHolder(contender: Holder, url: string, processes: number) 
     contender,
     processes,
     stallMs: estimate(samples.map(({ longestStallMs }) => longestStallMs)),
+    cpuMicros: estimate(samples.map(({ cpuMicros }) => cpuMicros)),
     heapBytes: estimate(samples.map(({ heapBytes }) => heapBytes)),
   };
 }
