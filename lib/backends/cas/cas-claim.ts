@@ -74,6 +74,8 @@ export class CasClaim implements BackendClaim {
   private consecutiveConflicts = 0;
   /** The ordinal of the claim's entry when an attempt last found it waiting. */
   private ordinal = 0;
+  /** The sequences of the claims that were ahead then. */
+  private sequencesAhead: readonly Version[] = [];
   private isWithdrawn = false;
   private withdrawal: Promise<WithdrawResult> | undefined;
   private notify: ((status?: ClaimStatus) => void) | undefined;
@@ -184,7 +186,8 @@ export class CasClaim implements BackendClaim {
     const { id, maxHolders } = this.request;
     const first = head && decodeFirstClaim(head);
     if (first?.id === id) this.onTurn(first);
-    else this.wakeupFilter.onChange(first !== undefined && maxHolders === 1);
+    else if (first === undefined || maxHolders !== 1) this.wakeupFilter.onChange(undefined);
+    else this.wakeupFilter.onChange(this.sequencesAhead.filter((sequence) => sequence >= first.sequence).length);
   }
 
   /** Grants the key if a confirmed queue shows the waiting claim as a holder, or else asks for an attempt. */
@@ -269,6 +272,7 @@ export class CasClaim implements BackendClaim {
     return (version) => {
       this.consecutiveConflicts = 0;
       this.ordinal = ordinal;
+      this.sequencesAhead = ahead.map(({ sequence }) => sequence);
       this.wakeupFilter.onAttemptRefused(departures);
       // The response to an edit may be the first sign that the claim must wait. It is older than the subscription.
       const mayHaveMissedChange = hasJustSubscribed && !draft.needsWrite;

@@ -54,11 +54,18 @@ export class WakeupFilter {
     if (this.changeCount > this.changeCountAtAttempt) this.notifyOrSchedule();
   }
 
-  /** Counts a change that the store has reported. `isBlocked` says that the claim did not hold the key after it. */
-  onChange(isBlocked: boolean): void {
-    this.isBlocked = isBlocked;
+  /**
+   * Counts a change that the store has reported.
+   *
+   * @param maxDepartures Set if the claim did not hold the key after the change: how many claims are still ahead at
+   * most. The count may have fallen behind, because a store need not report every change (see `CasStore.watcherId`).
+   */
+  onChange(maxDepartures: number | undefined): void {
+    this.isBlocked = maxDepartures !== undefined;
     this.changeCount += 1;
-    if (this.wakeupThreshold < Infinity) this.notifyOrSchedule();
+    if (!this.isWaiting) return;
+    this.wakeupThreshold = Math.min(this.wakeupThreshold, this.changeCount + (maxDepartures ?? Infinity));
+    this.notifyOrSchedule();
   }
 
   /** Stops notifications until the next call of `onAttemptRefused`. */

@@ -38,7 +38,8 @@ export interface NumberedWrite {
 }
 
 interface StoredDocument {
-  readonly version?: unknown;
+  /** A number, or a `Long` if the number would lose precision. */
+  readonly version: unknown;
   readonly value?: string | Binary;
   readonly writtenAt?: Date;
   readonly readAt?: Date;
@@ -92,12 +93,6 @@ export class MongoCollection {
       new: true,
       writeConcern: this.connection.majority,
     });
-    if (!/^-?\d+$/.test(String(document.version))) {
-      throw new LockConfigError(
-        `mongodb: the collection ${this.name} has other documents. Set another name with the option collection`,
-        key,
-      );
-    }
     const { value, writtenAt, readAt, needsBlock } = document;
     const outcome = readAt === undefined ? 'applied' : needsBlock ? 'needs-block' : 'unchanged';
     const version = BigInt(String(document.version));
@@ -185,7 +180,7 @@ export class MongoCollection {
       bulkWrite: 1,
       ops: writes.map(({ write, version }) => {
         const { key, next, expected } = write;
-        const hasNoValue = { $or: [{ version: placeholder }, { version: { $gt: 0, $lt: version } }] };
+        const hasNoValue = { $or: [{ version: placeholder }, { version: { $type: 'long', $gt: 0, $lt: version } }] };
         const writtenAt = { $exists: expected !== null };
         const filter = { _id: key, writtenAt, ...(expected === null ? hasNoValue : { version: expected }) };
         // The number is the position of the collection in `nsInfo`.

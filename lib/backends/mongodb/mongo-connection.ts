@@ -19,7 +19,7 @@ const IDLE_TIMEOUT_MS = 5_000;
  * How many milliseconds longer than the server the client waits, so that the server's error usually arrives first. The
  * client's time includes the wait for a server and a connection, while `maxTimeMS` starts when the command arrives. So
  * a command may still be applied up to one more timeout after it was rejected. That is safe, because the outcome of
- * such a write counts as unknown, and every write of a value depends on the version of its document.
+ * such a write counts as unknown, and the claim of a late join only delays others until it expires.
  */
 const GRACE_PERIOD_MS = 250;
 

@@ -16,6 +16,8 @@ import type { CasEdit, CasWrite, Version } from '../cas/cas-store.interface.js';
 import { TIME_PLACEHOLDER, VERSION_PLACEHOLDER, WATCHER_PREFIX } from '../cas/queue-codec.js';
 import { VERSION_BLOCK_SIZE } from './version-counter.js';
 
+/** The most bytes that the values in one command may have. It is half of MongoDB's limit for a command. */
+export const MAX_VALUE_BYTES = 8 * 1024 * 1024;
 /** The address of a notice for all stores. */
 export const ALL_WATCHERS = 'all';
 /** How long a document stays after it is no longer needed, in milliseconds. It allows for clocks that differ. */
@@ -74,7 +76,10 @@ export function toEditChange({ replace, append, notify, claimLifetimeMs }: CasEd
     parts.push(bind({ end: find('\n', { $add: [start, 1] }) }, rest));
   }
   if (append !== undefined) {
-    conditions.push({ $lt: [find(append.prefix), 0] });
+    conditions.push(
+      { $lt: [find(append.prefix), 0] },
+      { $lt: [{ $strLenBytes: '$$lines' }, MAX_VALUE_BYTES - Buffer.byteLength(append.line)] },
+    );
     parts.push({ $literal: append.line });
   }
   // An edit whose conditions are not met results in false.
@@ -101,13 +106,13 @@ const ADDRESS_OF_FIRST_LINE = bind(
 );
 
 /**
- * Returns the update that applies a change if its condition is met. Otherwise, or without a change, it is a read. It
- * leaves a document of another program as it is.
+ * Returns the update that applies a change if its condition is met. Otherwise, or without a change, it is a read. For
+ * a document of another program, it results in no document, which the server refuses (see mongo.errors.ts).
  *
  * @param readId A positive random number, so that every read changes the document.
  */
 export function createUpdate(readId: bigint, change?: Change, block?: Block): Document[] {
-  const isOwn = { $or: [{ $isNumber: '$version' }, { $eq: ['$$ROOT', { _id: '$_id' }] }] };
+  const isOwn = { $or: [{ $eq: [{ $type: '$version' }, 'long'] }, { $eq: ['$$ROOT', { _id: '$_id' }] }] };
   const read = (needsBlock: unknown): Document => ({
     version: { $ifNull: ['$version', -readId] },
     value: '$value',
@@ -118,7 +123,7 @@ export function createUpdate(readId: bigint, change?: Change, block?: Block): Do
     needsBlock,
   });
   const update = change === undefined ? read(false) : applyChange(change, block, read);
-  return [{ $replaceWith: { $cond: [isOwn, update, '$$ROOT'] } }];
+  return [{ $replaceWith: { $cond: [isOwn, update, null] } }];
 }
 
 function applyChange(change: Change, block: Block | undefined, read: (needsBlock: unknown) => Document): Document {
@@ -144,7 +149,11 @@ function getNextVersion(block: Block | undefined): Document {
 /** Returns the update that stores the value of a write with this version, whatever the document is. */
 export function createReplacement(write: CasWrite, version: Version): Document[] {
   const change = toWriteChange(write);
-  return [{ $replaceWith: createValue(change.next, version, change) }];
+  // A notice uses the value several times, but the command must contain it only once.
+  const { next, address } = change;
+  const value =
+    address === undefined ? createValue(next, version, change) : bind({ next }, createValue('$$next', version, change));
+  return [{ $replaceWith: value }];
 }
 
 export function createPlaceholder(version: Version): Document {

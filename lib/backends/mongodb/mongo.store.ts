@@ -15,7 +15,7 @@ import { Watchers } from '../cas/utils/watchers.js';
 import { receiveChanges } from './mongo-change-stream.js';
 import { type Modification, MongoCollection } from './mongo-collection.js';
 import { MAX_CONCURRENT_COMMANDS, MongoConnection } from './mongo-connection.js';
-import { type Change, toEditChange, toWriteChange } from './mongo-updates.js';
+import { type Change, MAX_VALUE_BYTES, toEditChange, toWriteChange } from './mongo-updates.js';
 import type { MongoBackendOptions } from './mongo.options.js';
 import { VERSION_BLOCK_SIZE } from './version-counter.js';
 
@@ -41,8 +41,6 @@ const OPTION_RULES: OptionRules<MongoBackendOptions> = {
 };
 
 const MAX_BATCH_SIZE = 64;
-/** The most bytes that the values in one command may have. It is half of MongoDB's limit for a command. */
-const MAX_VALUE_BYTES = 8 * 1024 * 1024;
 /** How many blocks a write tries. It needs a second one only if its placeholder has expired or was replaced. */
 const MAX_BLOCKS = 3;
 

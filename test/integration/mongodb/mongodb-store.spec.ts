@@ -144,17 +144,20 @@ describe('the collection of the locks', () => {
     expect(await getCollection(collection).distinct('_id', staysLonger)).toEqual([COUNTER]);
   });
 
-  it('leaves a document of another program as it is', async () => {
-    const collection = createTableName();
-    const store = open(collection);
-    await store.read('first');
-    const foreign = { _id: 'key', name: 'Alice' };
-    await getCollection(collection).insertOne(foreign);
-    await expectAdvice(store.write(createWrite('key', A, null, true)), 'other documents');
-    await expectAdvice(store.read('key'), 'other documents');
-    expect(await store.writeBatch([createWrite('key', A, null)])).toEqual([undefined]);
-    expect(await getCollection(collection).findOne({ _id: 'key' })).toEqual(foreign);
-  });
+  it.each([{}, { version: '3' }, { version: 3 }])(
+    'leaves a document of another program as it is (%j)',
+    async (fields) => {
+      const collection = createTableName();
+      const store = open(collection);
+      await store.read('first');
+      const foreign = { _id: 'key', name: 'Alice', ...fields };
+      await getCollection(collection).insertOne(foreign);
+      await expectAdvice(store.write(createWrite('key', A, null, true)), 'other documents');
+      await expectAdvice(store.read('key'), 'other documents');
+      expect(await store.writeBatch([createWrite('key', A, null)])).toEqual([undefined]);
+      expect(await getCollection(collection).findOne({ _id: 'key' })).toEqual(foreign);
+    },
+  );
 
   it('loses the values whose lifetime has ended long ago, and no other', async () => {
     const collection = createTableName();

@@ -17,6 +17,7 @@ import { SharedMemoryStore } from '../../../../lib/backends/shared-memory/shared
 import { LockManager } from '../../../../lib/core/index.js';
 import { NotSentError } from '../../../../lib/errors/not-sent.error.js';
 import { systemClock } from '../../../../lib/utils/clock.js';
+import { withEdits } from '../../../support/backends/with-edits.js';
 import { createRepeatableRandom } from '../../../support/time/repeatable-random.js';
 import { flushPromises, VirtualClock } from '../../../support/time/virtual-clock.js';
 import { createAgelessStore, GatedStore } from './gated-store.js';
@@ -51,6 +52,33 @@ describe('a hundred processes that wait for one key', () => {
     await clock.advance(20_000);
     await Promise.all([released, ...callers]);
     expect(served).toBe(100);
+  });
+});
+
+describe('a store that notifies only the next holder', () => {
+  it('does not make a waiter count the departures that it was not told of', async () => {
+    const clock = new VirtualClock();
+    const store = withEdits(new MemoryStore(() => clock.now()));
+    let isAddressed = false;
+    const watch: CasStore['watch'] = (key, onChange) => store.watch(key, (head) => isAddressed && onChange(head));
+    const others = new CasBackend({ store }, { clock, random });
+    const ahead = Array.from({ length: 25 }, (_, index) =>
+      others.claim({ key: 'k', id: `ahead-${index}`, maxHolders: 1, leaseMs: 600_000 }),
+    );
+    for (const claim of ahead) await Promise.all([claim.attempt(enqueue), clock.advance(1)]);
+    const backend = new CasBackend({ store: { ...store, watch } }, { clock, random });
+    let isGranted = false;
+    const locks = new LockManager({ backend, leaseMs: 600_000, waitMs: Infinity }, { clock, random });
+    const waiting = locks.run('k', () => (isGranted = true));
+    await clock.advance(10);
+    for (const claim of ahead.slice(0, -1)) await Promise.all([claim.withdraw(), clock.advance(1)]);
+
+    // The last holder shuts down, and shortens its lease. That concerns all waiters.
+    isAddressed = true;
+    await Promise.all([ahead.at(-1)!.renew(400), clock.advance(1)]);
+    await clock.advance(600);
+    expect(isGranted).toBe(true);
+    await waiting;
   });
 });
 
