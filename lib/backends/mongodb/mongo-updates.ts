@@ -4,7 +4,7 @@
  * | Document    | Fields besides `_id` (the key)                                                                |
  * | ----------- | --------------------------------------------------------------------------------------------- |
  * | value       | `version`, `value`, `writtenAt`, `expiresAt` unless it never expires, `notice` if it notifies |
- * | tombstone   | `version` of the value that was deleted, `expiresAt`. An update cannot delete its document     |
+ * | tombstone   | `version` of the value that was deleted, `expiresAt`. An update cannot delete its document    |
  * | placeholder | a random, negative `version`, `expiresAt`. A command on a key without a document leaves it    |
  *
  * A command that changes no value adds `readId`, `readAt` and `needsBlock`, and the next write removes them. A TTL

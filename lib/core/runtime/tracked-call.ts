@@ -53,6 +53,8 @@ export class TrackedCall implements Call {
   }
 
   lose(error: LockLostError): void {
+    // A loss soon after a failure is usually its cause. A later one is news.
+    if (this.runtime.clock.now() >= this.failedAt + FAILURE_REPEAT_MS) this.hasEnded = false;
     this.end({ type: 'lost', error });
   }
 

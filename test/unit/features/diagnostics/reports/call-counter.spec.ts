@@ -126,6 +126,18 @@ it('a leader whose fence keeps failing counts at once, and again every half minu
   expect(listCalls()).toEqual(['A.a failed', 'A.a failed']);
 });
 
+it('a leader whose fence has failed long ago still counts the loss of its lock', async () => {
+  const work = async (lock: Lock): Promise<void> => {
+    lock[INTERNALS].recordFailure(new LockConfigError('refused'));
+    await world.after(100_000);
+  };
+  void trackPromise(locks.runAsLeader('leader', work, { operation }));
+  await world.clock.advance(31_000);
+  await world.dropQueue('leader');
+  await world.clock.advance(9_000);
+  expect(listCalls()).toEqual(['A.a failed', 'A.a lost']);
+});
+
 it('a lock that the backend forgets while its call waits for a second key is reported as forgotten', async () => {
   const other = await world.process().locks.acquire('b');
   void trackPromise(run(['a', 'b'], {}));
