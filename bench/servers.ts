@@ -44,7 +44,8 @@ export const durableServers = {
     });
     // With the ticks of the tests, sessions would end when the machine is busy.
     const server = await startZooKeeperServer({ tickMs: 2_000 });
-    return describe({ url: `zookeeper://${server.connect}`, stop: () => server.stop() }, 'ZooKeeper', 'zookeeper');
+    const name = `ZooKeeper ${/version: ([\d.]+)/.exec(await server.sendCommand('srvr'))?.[1]}`;
+    return describe({ url: `zookeeper://${server.connect}`, stop: () => server.stop() }, name, 'zookeeper');
   },
   etcd: async () => describe(await startEtcd(), `etcd ${readProgramVersion('etcd')}`),
 } satisfies Record<string, () => Promise<Server>>;

@@ -1,6 +1,6 @@
 import { getRetainedState } from '../support/backends/test-cluster.js';
 import { type Family, type Store } from './families/family.js';
-import { type Entry, History } from './history.js';
+import { type Entry, filterEvents, History } from './history.js';
 import { SeededRandom } from './kernel/seeded-random.js';
 import { Simulation } from './kernel/simulation.js';
 import { Caller, type CallerRole } from './world/caller.js';
@@ -215,6 +215,11 @@ class SimulationRun {
   private async waitUntilQuiet(withinMs: number): Promise<void> {
     const quiet = (): boolean => this.open.size === 0 && this.processes.every(({ locks }) => isQuiet(locks));
     await this.advance(withinMs, quiet);
+    // If a process loses all its notifications, each of its hand-offs takes a lease (seed 101309500 on Redis).
+    const isLosingMessages = filterEvents(this.history.entries, 'fault').some(
+      ({ fault, at }) => fault === 'message lost' && at > this.simulation.time - withinMs / 4,
+    );
+    if (isLosingMessages) await this.advance(withinMs, quiet);
     for (const caller of this.open.keys()) this.history.record('unsettled', { caller });
     for (const { name, locks } of this.processes) {
       if (!isQuiet(locks)) this.history.record('unsettled', { caller: `the lock manager of ${name}` });
