@@ -19,7 +19,7 @@ export function describeMongoDbConformance(selection: FullSelection, { standalon
         getChildProcessArgs: () => getConformanceProcessArgs({ kind: 'mongodb', ports: [server.port] }),
         // The server and the process keep up with 5,000 locks only if they have two cores to themselves.
         maxHeldLocks: 1_000,
-        // A call that has timed out may leave a placeholder without a value, which the server deletes after a minute.
+        // Tombstones and placeholders have no value, and the server deletes them after a minute.
         countLeftovers: () =>
           server.client
             .db()
