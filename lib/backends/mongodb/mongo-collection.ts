@@ -4,12 +4,12 @@ import { LockConfigError } from '../../errors/lock-config.error.js';
 import { isLockError } from '../../errors/lock.error.js';
 import { toNotSentError } from '../../errors/not-sent.error.js';
 import type { CasWrite, Version, VersionedValue } from '../cas/cas-store.interface.js';
+import { BlockPredictor } from './block-predictor.js';
 import type { MongoConnection } from './mongo-connection.js';
 import { type Block, type Change, createPlaceholder, createReplacement, createUpdate } from './mongo-updates.js';
 import { classifyMongoError } from './mongo.errors.js';
 import { type CursorResponse, type ServerFeatures, verifyCollection } from './verify-collection.js';
 import {
-  BlockPredictor,
   COUNTER_FILTER,
   createAllocation,
   createProposal,

@@ -115,8 +115,8 @@ export class RedisBucket {
   }
 
   /**
-   * Whether calls arrive one at a time: the last batch had one call, and no command is in flight. A call is then sent at
-   * once, so that the server works while the caller's code runs on. Further calls of the turn share the next command.
+   * Whether calls arrive one at a time: the last batch had one call, and no command is in flight. A call is then sent
+   * at once, so that the server works while the caller's code runs on. Later calls of the turn share the next command.
    */
   private get isTrafficSequential(): boolean {
     return this.commandsInFlight === 0 && this.lastBatchSize === 1;

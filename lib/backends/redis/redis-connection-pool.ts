@@ -170,7 +170,7 @@ class ServerConnection {
   };
 
   private readonly onFailure = (error: Error): never => {
-    // READONLY means that the primary was demoted. Close the connection, so that a new connection finds the new primary.
+    // READONLY means that the primary was demoted. Close the connection, so that a new one finds the new primary.
     if (error.message.includes('READONLY')) this.close(error);
     this.onReply();
     throw this.closeReason ?? classifyError(error, this.driver.isCluster);

@@ -67,8 +67,8 @@ export class ZooKeeperNode {
    * Creates the node unless it was already created, and returns its position in the queue. Returns undefined if another
    * client has deleted the node.
    *
-   * @param needsSync Whether the position must reflect all changes that the leader has committed. A `sync` waits for the
-   * writes of other clients that are on their way to the disk, such as the next claim of the last holder.
+   * @param needsSync Whether the position must reflect all changes that the leader has committed. A `sync` waits for
+   * the writes of other clients that are on their way to the disk, such as the next claim of the last holder.
    */
   async enqueue(needsSync: boolean): Promise<QueuePosition | undefined> {
     await this.resolveExistence();
