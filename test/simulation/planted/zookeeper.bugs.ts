@@ -31,7 +31,9 @@ export const zooKeeperBugs: readonly PlantedBug[] = [
         return async function (this: never) {
           await original.call(this);
           const node = exposePrivate<PrivateNode>(this);
-          node.createdName ??= (await node.readQueue()).find(({ id }) => id === node.spec.id)?.name;
+          node.createdName ??= (await node.readQueue((client) => client.sync())).find(
+            ({ id }) => id === node.spec.id,
+          )?.name;
         };
       }),
   },
@@ -71,7 +73,7 @@ interface PrivateNode {
   readonly spec: { readonly id: string };
   isExistenceUnknown: boolean;
   createdName: string | undefined;
-  readQueue(): Promise<Queue>;
+  readQueue(barrier: (client: { sync(): unknown }) => unknown): Promise<Queue>;
 }
 
 interface PrivateClaim {
