@@ -22,6 +22,7 @@ export const casBugs: readonly PlantedBug[] = [
   {
     name: 'the holder of a claim counts its lease from the reply',
     caughtBy: 'mutual exclusion',
+    firstSeed: 195,
     // Some holders get their replies much later than others see the heartbeat.
     family: {
       ...createCasFamily({ drift: LOW_DRIFT }),
@@ -70,6 +71,7 @@ export const casBugs: readonly PlantedBug[] = [
     name: 'the store may delete the claims of a key after half of their longest lease',
     // The next renewal of a holder finds its claim gone. Rarely, another process was granted the key before that.
     caughtBy: 'losses',
+    firstSeed: 47,
     family: createCasFamily(),
     plant: () =>
       replaceMethod(LeaseExpiry.prototype, 'getMaxLifetimeMs', (getMaxLifetimeMs) => {
@@ -105,6 +107,7 @@ export const casBugs: readonly PlantedBug[] = [
   {
     name: 'a grant continues an older lease, but counts it from the last attempt',
     caughtBy: 'mutual exclusion',
+    firstSeed: 130,
     family: { ...createCasFamily({ drift: LOW_DRIFT, styles: ['polled'] }), leasesMs: [1_000] },
     plant: () =>
       replaceMethod(CasClaim.prototype, 'createGrant', (createGrant) => {

@@ -8,8 +8,8 @@ export interface PlantedBug {
   /** Whether no other oracle notices it. */
   readonly byNoOther?: boolean;
   /**
-   * First seed to simulate. Set if only few seeds show the bug to its oracle, or if other oracles notice it earlier.
-   * Default: 1.
+   * First seed to simulate. Set if the first 50 seeds do not show the bug to its oracle, if they are slow, or if other
+   * oracles notice it earlier. Default: 1.
    */
   readonly firstSeed?: number;
   /** The family to simulate. It may contain the bug. */

@@ -5,7 +5,12 @@ import { simulate } from '../simulate.js';
 import { plantedBugs } from './index.js';
 import { type PlantedBug } from './planted-bug.js';
 
-const MOST_SEEDS = 10_000;
+/**
+ * Few seeds, so that a bug whose `firstSeed` no longer shows it fails on every machine, and not only on a slow one. A
+ * change of the timing in `lib` can cause that. The error says how to search for a new seed.
+ */
+const MOST_SEEDS = Number(process.env['PLANTED_SEEDS'] ?? 50);
+const SEARCH = 'PLANTED_SEEDS=20000 npm run test:integration -- planted-bugs --testTimeout=3600000';
 
 let restoreStacks: () => void;
 const seeds: string[] = [];
@@ -33,7 +38,9 @@ async function catchBug(bug: PlantedBug): Promise<readonly string[]> {
       }
       for (const oracle of noticedBy) sooner.add(oracle);
     }
-    throw new Error(`${caughtBy} did not notice the bug in ${MOST_SEEDS} seeds`);
+    throw new Error(
+      `${caughtBy} did not notice the bug in ${MOST_SEEDS} seeds. Set firstSeed to the seed that this prints: ${SEARCH}`,
+    );
   } finally {
     remove?.();
   }

@@ -9,7 +9,7 @@ export const redisBugs: readonly PlantedBug[] = [
     name: 'Redis: sequences count from the latest one and not from the clock, so they fall after a failover',
     caughtBy: 'token order',
     byNoOther: true,
-    firstSeed: 398,
+    firstSeed: 461,
     family: withBug(
       [`if previous >= nowMicros then redis.call`, `redis.call`],
       [`previous + 1 + rangeSize) end`, `previous + 1 + rangeSize)`],
@@ -19,12 +19,13 @@ export const redisBugs: readonly PlantedBug[] = [
   {
     name: 'Redis: a claim that waits keeps its sequence when an older replica takes over',
     caughtBy: 'token order',
-    firstSeed: 8299,
+    firstSeed: 11_942,
     family: withBug([`and queuedEpoch ~= getEpoch()`, `and false`]),
   },
   {
     name: 'Redis: a claim that asks again gives up its sequence although the epoch is the same',
     caughtBy: 'liveness',
+    firstSeed: 25,
     family: withBug([
       `sequence <= tonumber(queuedSequence) and queuedEpoch ~= getEpoch()`,
       `sequence <= tonumber(queuedSequence)`,

@@ -18,6 +18,7 @@ export const reservationsBugs: readonly PlantedBug[] = [
     name: 'a change of a reservation ignores the revision, so a delayed request undoes a later success',
     caughtBy: 'reservations',
     byNoOther: true,
+    firstSeed: 88,
     family: withChangedRequests(async (request, backend) => {
       if (request.type !== 'change') return request;
       const { entry } = await backend.updateReservation!({ type: 'read', key: request.key });
@@ -34,6 +35,7 @@ export const reservationsBugs: readonly PlantedBug[] = [
   {
     name: 'the undo of a refused cart ignores the revision, and removes a reservation that another call relies on',
     caughtBy: 'reservations',
+    firstSeed: 1_176,
     family: createMemoryReservationsFamily(),
     plant: () =>
       replaceMethod(Reservations.prototype, 'undo', () => {
@@ -81,6 +83,7 @@ export const reservationsBugs: readonly PlantedBug[] = [
   {
     name: 'compare-and-swap: a waiter that is renumbered after a run does not mark the waiters behind it',
     caughtBy: 'token order',
+    firstSeed: 35,
     family: createCasReservationsFamily(),
     plant: () =>
       replaceMethod(QueueDraft.prototype, 'renumber', (renumber) => {
