@@ -60,7 +60,8 @@ export class MongoDbServer extends TestServer {
   }
 
   override async stop(): Promise<void> {
-    await this.kill();
+    // The client closes first. Right after a kill, it would look for the server for 30 s to end its sessions.
+    this.resume();
     await this.client.close();
     await super.stop();
   }
