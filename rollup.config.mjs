@@ -86,7 +86,7 @@ function embedVersion() {
 }
 
 /**
- * Writes each chunk as an ES module and as a CommonJS module, which only Jest needs (docs/adr/0022). Names and line
+ * Writes each chunk as an ES module and as a CommonJS module, which only Jest needs (docs/adr/0018). Names and line
  * breaks are kept, so a stack trace needs no source map. Comments are removed, except for those that webpack reads.
  */
 function emitBothModuleFormats() {

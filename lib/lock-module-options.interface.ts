@@ -6,7 +6,7 @@ import type { LockErrorResponseFactory } from './errors/lock-error-response.inte
 export interface LockModuleOptions extends Omit<LockManagerOptions, 'backend' | 'name'> {
   /**
    * The backend that stores the locks, such as `new RedisBackend({ url })`. Replicas exclude each other only if they
-   * use the same server. Default: `new MemoryBackend()`, which locks only within this process. If NODE_ENV is
+   * use the same server. Default: `new MemoryBackend()`, which locks only within this Nest application. If NODE_ENV is
    * `production`, there is no default, and an application without a backend fails to start.
    */
   readonly backend?: LockBackend | undefined;

@@ -118,8 +118,8 @@ class LockCoreModule {
 @Module({ imports: [LockCoreModule] })
 export class LockModule extends ConfigurableModuleClass {
   /**
-   * Configures the locks. Set `backend` to a server that all replicas share. Without a backend, the locks are kept in
-   * the memory of this process, and the application does not start if NODE_ENV is `production`.
+   * Configures the locks. Set `backend` to a server that all replicas share. Without a backend, the locks apply only
+   * within this Nest application, and the application does not start if NODE_ENV is `production`.
    *
    * ```ts
    * LockModule.forRoot({ backend: new RedisBackend({ url: 'redis://localhost:6379' }), waitMs: 5_000 })

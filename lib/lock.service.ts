@@ -11,7 +11,7 @@ import { LossLogger } from './loss-logger.js';
  * ```ts
  * constructor(private readonly locks: LockService) {}
  *
- * async ship(id: string): Promise<void> {
+ * async ship(id: number): Promise<void> {
  *   await this.locks.run(`order:${id}`, () => this.send(id)); // other calls for this order wait for this one
  * }
  * ```

@@ -5,10 +5,11 @@ import { spawnSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
+import { runStep } from './run-step.mjs';
 
 const docs = join(dirname(import.meta.dirname), 'docs');
 
-install();
+await install();
 const [command = 'build', ...options] = process.argv.slice(2);
 run('playground/build.mjs', join(docs, 'public/playground.html'));
 run('node_modules/vitepress/bin/vitepress.js', command, docs, ...options);
@@ -18,17 +19,13 @@ function run(program, ...args) {
   if (status !== 0) process.exit(status ?? 1);
 }
 
-function install() {
+async function install() {
   const lockfile = readFileSync(join(docs, 'package-lock.json'));
   const digest = createHash('sha256').update(lockfile).digest('hex');
   const stamp = join(docs, 'node_modules/.installed');
   if (existsSync(stamp) && readFileSync(stamp, 'utf8') === digest) return;
-  console.error('docs: installing the generator of the site (once, about 100 MB)');
   const npm = 'npm ci --ignore-scripts --no-audit --no-fund --loglevel=error';
-  const installed = spawnSync(npm, { cwd: docs, shell: true, stdio: ['ignore', 'ignore', 'inherit'] });
-  if (installed.status !== 0) {
-    console.error('docs: the generator cannot be installed.');
-    process.exit(1);
-  }
+  const { isSuccess } = await runStep('docs: installing the generator of the site (about 100 MB)', npm, { cwd: docs });
+  if (!isSuccess) process.exit(1);
   writeFileSync(stamp, digest);
 }

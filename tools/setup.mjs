@@ -6,11 +6,10 @@
 //   node tools/setup.mjs all         also the servers and programs of all other tests
 //
 // Only root on Debian or Ubuntu gets system packages installed. A missing server is an error only in CI.
-import { spawn, spawnSync } from 'node:child_process';
+import { spawnSync } from 'node:child_process';
 import { cpSync, existsSync, mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 import { join } from 'node:path';
-import { installFromCondaForge } from './conda-forge.mjs';
 import {
   ALL_REQUIREMENTS,
   CACHE_FOLDER,
@@ -36,6 +35,7 @@ import {
   ZOOKEEPER_DRIVER,
   ZOOKEEPER_SERVER,
 } from './requirements.mjs';
+import { runStep } from './run-step.mjs';
 
 const TARGETS = {
   packages: [],
@@ -59,8 +59,8 @@ const required = TARGETS[target];
 const [hasPackages] = await Promise.all([installNpmPackages(), installSystemPackages(findMissing(required))]);
 if (!hasPackages) process.exit(1);
 await Promise.all([installZooKeeperDriver(), installNodeWithSqlite(), downloadEtcd()]);
-installCondaServer(MONGODB, 'mongodb', MONGODB_VERSION);
-installCondaServer(MYSQL, 'mysql-server', MYSQL_VERSION);
+await installCondaServer(MONGODB, 'mongodb', MONGODB_VERSION);
+await installCondaServer(MYSQL, 'mysql-server', MYSQL_VERSION);
 
 const missing = findMissing(required);
 if (missing.length > 0) {
@@ -82,11 +82,20 @@ async function installNpmPackages() {
   // `npm prune` removes the development dependencies, but not the copy of the lockfile.
   const isInstalled = [installedLockfile, join(ROOT, 'node_modules/jest')].every((path) => existsSync(path));
   if (isInstalled && readFileSync(installedLockfile, 'utf8') === lockfile) return true;
-  const { isSuccess } = await runStep('installing the npm packages', `npm ci --include=dev ${NPM_OPTIONS}`);
+  const { isSuccess } = await runStep('setup: installing the npm packages', `npm ci --include=dev ${NPM_OPTIONS}`, {
+    describeProgress: () => countInstalledPackages(JSON.parse(lockfile)),
+  });
   if (!isSuccess) return false;
   mkdirSync(SETUP_FOLDER, { recursive: true });
   writeFileSync(installedLockfile, lockfile);
   return true;
+}
+
+/** Returns a text such as "120 of 700 packages". It leaves out optional packages, most of which are for other systems. */
+function countInstalledPackages({ packages }) {
+  const folders = Object.keys(packages).filter((folder) => folder !== '' && !packages[folder].optional);
+  const installed = folders.filter((folder) => existsSync(join(ROOT, folder, 'package.json')));
+  return `${installed.length} of ${folders.length} packages`;
 }
 
 async function installSystemPackages(requirements) {
@@ -94,9 +103,10 @@ async function installSystemPackages(requirements) {
   // A requirement can be unmet although its package is installed, for example if the package is too old.
   const packages = listPackages(requirements, 'apt').filter((name) => !isDebianPackageInstalled(name));
   if (packages.length === 0) return;
+  console.error(`setup: apt-get will install ${packages.join(', ')}`);
   const install = 'apt-get install --yes --no-install-recommends -o DPkg::Lock::Timeout=600';
   const command = `apt-get update; ${install} ${packages.join(' ')}`;
-  await runStep(`installing ${packages.join(', ')}`, command, { DEBIAN_FRONTEND: 'noninteractive' });
+  await runStep('setup: installing system packages', command, { env: { DEBIAN_FRONTEND: 'noninteractive' } });
 }
 
 function isDebianPackageInstalled(name) {
@@ -118,7 +128,7 @@ async function installZooKeeperDriver() {
   if (!hasPrograms('python3', 'make', 'g++') || isRequiredAndMissing(ZOOKEEPER_SERVER)) return;
   const command = 'npm rebuild zookeeper --foreground-scripts --ignore-scripts=false';
   const parallel = { JOBS: 'max', MAKEFLAGS: `-j${availableParallelism()}` };
-  const { isSuccess, output } = await runStep('compiling the ZooKeeper driver', command, parallel);
+  const { isSuccess, output } = await runStep('setup: compiling the ZooKeeper driver', command, { env: parallel });
   if (!isSuccess) return writeFileSync(DRIVER_FAILURE_LOG, output);
   await addToCache(cached, (folder) => {
     cpSync(join(driver, binary), join(folder, binary));
@@ -132,7 +142,8 @@ async function installNodeWithSqlite() {
   const name = `node@npm:node-${process.platform}-${process.arch}@${SQLITE_NODE_VERSION}`;
   await addToCache(SQLITE_NODE_FOLDER, async (folder) => {
     const command = `npm install --prefix="${folder}" --no-save ${NPM_OPTIONS} ${name}`;
-    return (await runStep(`installing Node.js ${SQLITE_NODE_VERSION} for the tests on SQLite`, command)).isSuccess;
+    return (await runStep(`setup: installing Node.js ${SQLITE_NODE_VERSION} for the tests on SQLite`, command))
+      .isSuccess;
   });
 }
 
@@ -155,21 +166,18 @@ async function downloadEtcd() {
       '-o Dir::State::Lists="$STATE/lists" -o Dir::State::Status=/dev/null';
     const download = `${apt} download 'etcd-server=${ETCD_VERSION}-*'`;
     const command = `cd "$STATE" && ${apt} update && ${download} && dpkg-deb --extract *.deb ..`;
-    const { isSuccess } = await runStep(`downloading etcd ${ETCD_VERSION}`, command, { STATE: state });
+    const { isSuccess } = await runStep(`setup: downloading etcd ${ETCD_VERSION}`, command, { env: { STATE: state } });
     rmSync(state, { recursive: true });
     return isSuccess;
   });
 }
 
-function installCondaServer(requirement, name, version) {
+/** If this fails, the end of the set-up reports the server as missing. */
+async function installCondaServer(requirement, name, version) {
   if (!isRequiredAndMissing(requirement) || !hasPrograms('micromamba')) return;
-  console.error(`setup: installing ${requirement}`);
-  try {
-    installFromCondaForge(name, version);
-  } catch (error) {
-    // The end of the set-up reports the server as missing.
-    console.error(`setup: ${error.message}`);
-  }
+  // The installation blocks its process, so it needs one of its own for the progress to show.
+  const script = `import('./tools/conda-forge.mjs').then((tool) => tool.installFromCondaForge('${name}', '${version}'))`;
+  await runStep(`setup: installing ${requirement}`, `"${process.execPath}" --eval "${script}"`);
 }
 
 /**
@@ -184,16 +192,4 @@ async function addToCache(target, fill) {
   } finally {
     rmSync(folder, { recursive: true, force: true });
   }
-}
-
-/** Runs a shell command, and resolves to its success and its output. Prints its output only if it fails. */
-async function runStep(title, command, env = {}) {
-  console.error(`setup: ${title}`);
-  const options = { cwd: ROOT, shell: true, env: { ...process.env, ...env }, stdio: ['ignore', 'pipe', 'pipe'] };
-  const child = spawn(command, options);
-  const output = [];
-  for (const stream of [child.stdout, child.stderr]) stream.on('data', (chunk) => output.push(chunk));
-  const exitCode = await new Promise((resolve) => child.on('close', resolve));
-  if (exitCode !== 0) console.error(`${Buffer.concat(output)}setup: this command failed: ${command}`);
-  return { isSuccess: exitCode === 0, output: Buffer.concat(output) };
 }

@@ -8,6 +8,9 @@ const SOURCE = 'source/';
 /** The pages of the site that have another name there. */
 const RENAMED = { 'start.md': 'README.md', 'pages.md': 'docs/README.md' };
 
+/** What a sample leaves in its folder when it runs. */
+const GENERATED = /^(node_modules|dist|package-lock\.json)/;
+
 /** Returns the anchor of a heading as GitHub creates it. */
 export function anchorOf(heading) {
   return heading
@@ -71,7 +74,10 @@ function pageOf(path) {
   if (path.endsWith('.md')) return readFileSync(file, 'utf8');
   if (!statSync(file).isDirectory()) return `# ${posix.basename(path)}\n\n${blockOf(file)}`;
   const files = readdirSync(file, { recursive: true, withFileTypes: true }).filter((entry) => entry.isFile());
-  const parts = files.map((entry) => join(entry.parentPath, entry.name)).toSorted();
+  const parts = files
+    .map((entry) => join(entry.parentPath, entry.name))
+    .filter((part) => !GENERATED.test(relative(file, part)))
+    .toSorted();
   // A sample is read as a whole. Other folders are too large for one page, and would slow down the build.
   const names = parts.map((part) => `- \`${relative(file, part)}\``);
   if (!path.startsWith('sample/')) return `# ${path}\n\n${names.join('\n')}`;

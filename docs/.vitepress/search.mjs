@@ -12,7 +12,7 @@ const TOPICS = {
   failures: 'crash fencing fallback',
   'going-to-production': 'production checklist sigterm kubernetes pool pm2 docker onModuleDestroy',
   'leader-election': 'leader election',
-  locking: 'deadlock mutex semaphore throttle timeout ttl',
+  locking: 'deadlock mutex semaphore throttle timeout ttl tryLock unlock',
   'migration/': 'migration setnx advisory',
   observability: 'sentry',
   'orms/other-orms': 'drizzle kysely knex mikroorm',
@@ -32,8 +32,8 @@ for (const page of Object.keys(TOPICS)) {
   if (!existsSync(join(import.meta.dirname, file))) throw new Error(`TOPICS names a missing page: ${page}`);
 }
 
-/** The decisions and the lists of pages would hide the pages that answer. */
-const UNLISTED = /^(adr\/|README\.md|index\.md)/;
+/** The pages for contributors and the lists of pages would hide the pages that answer. */
+const UNLISTED = /^(adr\/|contributing\/|README\.md|index\.md)/;
 
 /** The options of the search, which runs in the browser. */
 export const search = {

@@ -8,6 +8,9 @@ const CONTRIBUTING = `
 
 - [Contributing](../CONTRIBUTING.md)
 - [Architecture](architecture.md)
+- [Running and writing tests](contributing/tests.md)
+- [Conventions](contributing/conventions.md)
+- [Adding a backend](contributing/adding-a-backend.md)
 - [Design decisions](adr/README.md)
 `;
 

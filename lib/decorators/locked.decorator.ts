@@ -23,8 +23,9 @@ import type {
  * Runs a method under a lock, so that calls with the same key run one at a time. This applies across all replicas of
  * the application if the `backend` of LockModule is a server that the replicas share.
  *
- * For example, put ``@Locked((order: Order) => `order:${order.id}`)`` above the method `ship(order: Order)`. A second
- * call for the same order then waits until the first one has finished.
+ * For example, put ``@Locked((id: number) => `order:${id}`)`` above the method `ship(id: number)`. A second call for
+ * the same order then waits until the first one has finished. Parse an ID from a client first, for example with
+ * `ParseIntPipe`. As strings, `7` and `07` get different locks.
  *
  * Put `@Locked` above `@Transactional()`. Otherwise the lock is released before the commit, and updates are lost.
  *

@@ -30,6 +30,9 @@ import { callHandlerInScope } from './wrap-route-handlers.js';
  *
  * Then put `@UseInterceptors(LockInterceptor(getCartKey))` above the handler or the controller.
  *
+ * The key function runs before the pipes, so it must parse a value from the path, the query or the body itself. As
+ * strings, `7` and `07` get different locks.
+ *
  * If the key can be computed from the arguments of the handler, `@Locked` is simpler.
  *
  * The lock is held until the handler's promise, Observable or streamed response has finished. If an inner interceptor

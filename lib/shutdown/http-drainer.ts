@@ -38,7 +38,7 @@ const BUSY_CONNECTIONS_PER_SECOND = 10;
 /**
  * The open connections of a server. Closed sockets are removed when new ones arrive, and not by a `close` listener. A
  * listener on each long-lived socket changes where V8 allocates objects, so that finished requests are promoted to the
- * old generation (docs/adr/0035).
+ * old generation (docs/adr/0004).
  */
 class OpenSockets {
   private sockets: Socket[] = [];

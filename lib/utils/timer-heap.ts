@@ -15,8 +15,8 @@ export interface Timer {
 }
 
 /**
- * Keeps all timers of one lock manager in a binary heap, and sets a single system timer for the earliest of them. A
- * separate Node.js timer for each lock cost between 6 µs and 200 µs (docs/adr/0003).
+ * Keeps all timers of one lock manager in a binary heap, and sets a single system timer for the earliest of them.
+ * Setting and clearing a Node.js timer for each lock cost up to 250 µs (docs/adr/0004).
  *
  * Most timers are canceled long before they are due. Canceling therefore leaves the system timer as it is, even if
  * the system timer then fires too early.

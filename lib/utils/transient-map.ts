@@ -7,7 +7,7 @@ const MIN_DELETIONS = 100;
  * When a Map reorganizes its hash table, V8 links the previous table to the new one. Once a table has been promoted to
  * the old generation, that link keeps all later tables and their entries alive until the next full collection. Every
  * request is then copied to the old generation, which can double its CPU time. This class breaks the chain by replacing
- * its Map from time to time (docs/adr/0035).
+ * its Map from time to time (docs/adr/0004).
  */
 export class TransientMap<K, V> {
   private map = new Map<K, V>();

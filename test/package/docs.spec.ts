@@ -14,6 +14,8 @@ const names = readdirSync(join(ROOT, 'docs'), { recursive: true, encoding: 'utf8
 const pages = names
   .filter((name) => name.endsWith('.md') && !name.includes('node_modules'))
   .map((name) => `docs/${name.replaceAll('\\', '/')}`);
+const samples = readdirSync(join(ROOT, 'sample'));
+const samplePages = samples.map((name) => `sample/${name}/README.md`);
 
 const read = (path: string): string => readFileSync(join(ROOT, path), 'utf8');
 const headingsOf = (file: string): string[] => findAnchors(readFileSync(file, 'utf8'));
@@ -22,7 +24,7 @@ describe('the links of', () => {
   const links = (page: string): string[] =>
     Array.from(readFileSync(join(ROOT, page), 'utf8').matchAll(/\]\((?!https?:)([^\s)]+)/g), ([, link]) => link!);
 
-  it.each(['README.md', 'AGENTS.md', 'CHANGELOG.md', 'CONTRIBUTING.md', 'SECURITY.md', ...pages])(
+  it.each(['README.md', 'AGENTS.md', 'CHANGELOG.md', 'CONTRIBUTING.md', 'SECURITY.md', ...pages, ...samplePages])(
     '%s lead to files and headings that exist',
     (page) => {
       for (const link of links(page)) {
@@ -60,14 +62,15 @@ it('each snippet is shown by a page, named by a test, or imported by such a snip
 describe('docs/README.md', () => {
   it('lists every sample', () => {
     const list = read('docs/README.md');
-    const samples = readdirSync(join(ROOT, 'sample')).filter((name) => /^\d/.test(name));
     expect(samples.filter((name) => !list.includes(`(../sample/${name})`))).toEqual([]);
   });
 
   it('lists every page, so that the site has it in its menu', () => {
     const list = read('docs/README.md');
     // The site adds the pages for contributors itself, and two pages exist for the site only.
-    const listed = pages.filter((page) => !/^docs\/(adr\/|architecture|source\/|index|README)/.test(page));
+    const listed = pages.filter(
+      (page) => !/^docs\/(adr\/|contributing\/|architecture|source\/|index|README)/.test(page),
+    );
     expect(listed.length).toBeGreaterThan(15);
     for (const page of listed) expect(list).toContain(`](${page.replace('docs/', '')})`);
   });
@@ -89,8 +92,8 @@ describe('README', () => {
 
   it('names only commands that exist', () => {
     const blocks = Array.from(readme.matchAll(/^```sh\n([\s\S]*?)^```$/gm), ([, block]) => block!.trim().split('\n'));
-    // quick-start.spec.ts runs the line with curl.
-    const commands = blocks.flat().filter((command) => !command.startsWith('curl '));
+    // quick-start.spec.ts runs the lines with curl and those that start a replica.
+    const commands = blocks.flat().filter((command) => !/^(curl |PORT=)/.test(command));
     const names = commands.map((command) => /^npm (?:run )?([\w:]+)/.exec(command)?.[1] ?? command);
     expect(names).toEqual(expect.arrayContaining(['install', 'start', 'test']));
     for (const name of names) expect(['install', ...Object.keys(readPackageJson().scripts)]).toContain(name);

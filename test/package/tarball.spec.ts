@@ -82,7 +82,9 @@ describe('the published package', () => {
     const pages = (): string[] => packed.filter((path) => path.endsWith('.md'));
 
     it('for users, and none for contributors', () => {
-      expect(pages().filter((page) => /^CONTRIBUTING|^docs\/(adr\/|architecture)/.test(page))).toEqual([]);
+      expect(pages().filter((page) => /^CONTRIBUTING|^docs\/(adr\/|contributing\/|architecture)/.test(page))).toEqual(
+        [],
+      );
     });
 
     it('whose links to other pages and pictures work in it', () => {
@@ -110,7 +112,7 @@ describe('the published package', () => {
       const paths = released
         .flatMap(({ text }) => text.split(`${url}/`).slice(1))
         .map((rest) => rest.split(/[\s)#]/)[0]!);
-      expect(paths).toContain('sample/01-ticket-sale');
+      expect(paths).toContain('sample/01-first-lock');
       expect(paths.filter((path) => packed.includes(path) || !existsSync(join(ROOT, path)))).toEqual([]);
     });
 

@@ -2,8 +2,8 @@ import { Column, Entity, PrimaryColumn } from 'typeorm';
 
 @Entity()
 export class Booking {
-  @PrimaryColumn('varchar', { length: 100 })
-  room!: string;
+  @PrimaryColumn('int')
+  room!: number;
 
   /** The idempotency key of the client. */
   @PrimaryColumn('varchar', { length: 100 })

@@ -7,8 +7,8 @@ import { Booking } from './booking.entity.js';
 export class BookingsService {
   constructor(private readonly dataSource: DataSource) {}
 
-  @Locked((room: string) => `room:${room}`, { transaction: true })
-  async book(room: string, from: Date, to: Date, key: string): Promise<Booking> {
+  @Locked((room: number) => `room:${room}`, { transaction: true })
+  async book(room: number, from: Date, to: Date, key: string): Promise<Booking> {
     const bookings = this.dataSource.getRepository(Booking);
     // A retried request gets the booking that its first attempt created.
     const existing = await bookings.findOneBy({ room, key });

@@ -9,7 +9,7 @@ export class WalletsService {
     private readonly pool: Pool,
   ) {}
 
-  async deposit(id: string, amount: number): Promise<void> {
+  async deposit(id: number, amount: number): Promise<void> {
     await this.locks.run(`wallet:${id}`, async (lock) => {
       // The read stores the token. From now on, earlier holders cannot write.
       const { rows } = await this.pool.query<{ balance: number }>(

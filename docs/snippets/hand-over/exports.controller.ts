@@ -1,5 +1,5 @@
 import { InjectQueue } from '@nestjs/bullmq';
-import { ConflictException, Controller, Param, Post } from '@nestjs/common';
+import { ConflictException, Controller, Param, ParseIntPipe, Post } from '@nestjs/common';
 import type { Queue } from 'bullmq';
 import { LockService } from 'nestjs-locked';
 
@@ -11,7 +11,7 @@ export class ExportsController {
   ) {}
 
   @Post()
-  async start(@Param('account') account: string) {
+  async start(@Param('account', ParseIntPipe) account: number) {
     const result = await this.lockService.reserve(`export:${account}`, { ttlMs: 60 * 60_000 });
     if (!result.reserved) throw new ConflictException('An export is in progress');
     await this.queue.add('export', { account, handle: result.reservation.handle });

@@ -13,7 +13,7 @@ export class ExportsProcessor extends WorkerHost {
     super();
   }
 
-  async process(job: Job<{ account: string; handle: string }>) {
+  async process(job: Job<{ account: number; handle: string }>) {
     const { account, handle } = job.data;
     try {
       await this.lockService.runWithReservation(handle, async (lock) => {

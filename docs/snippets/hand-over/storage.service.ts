@@ -6,12 +6,12 @@ import type { Lock } from 'nestjs-locked';
 export class StorageService {
   constructor(private readonly config: ConfigService) {}
 
-  async upload(account: string, lock: Lock) {
-    console.log(`Exporting ${account} with token ${lock.fencingToken}`);
+  async upload(account: number, lock: Lock) {
+    console.log(`Exporting account ${account} with token ${lock.fencingToken}`);
     const response = await fetch(this.config.getOrThrow<string>('STORAGE_URL'), {
       method: 'POST',
       headers: { 'Fencing-Token': String(lock.fencingToken) },
-      body: `The export of ${account}`,
+      body: `The export of account ${account}`,
       signal: lock.signal,
     });
     if (!response.ok) throw new Error(`The storage responded with ${response.status}`);

@@ -6,8 +6,8 @@ import { WalletsRepository } from './wallets.repository.js';
 export class WalletsService {
   constructor(private readonly wallets: WalletsRepository) {}
 
-  @Locked((id: string) => `wallet:${id}`)
-  async deposit(id: string, amount: number): Promise<void> {
+  @Locked((id: number) => `wallet:${id}`)
+  async deposit(id: number, amount: number): Promise<void> {
     const balance = await this.wallets.getBalance(id);
     await this.wallets.setBalance(id, balance + amount);
   }

@@ -3,6 +3,7 @@ import { ConfigModule, ConfigService } from '@nestjs/config';
 import { LockModule } from 'nestjs-locked';
 import { RedisBackend } from 'nestjs-locked/redis';
 import { CartsController } from './carts.controller.js';
+import { OrdersController } from './orders.controller.js';
 
 @Module({
   imports: [
@@ -14,6 +15,6 @@ import { CartsController } from './carts.controller.js';
       }),
     }),
   ],
-  controllers: [CartsController],
+  controllers: [OrdersController, CartsController],
 })
 export class AppModule {}

@@ -3,7 +3,7 @@ import { LockInterceptor } from 'nestjs-locked';
 import { WalletsRepository } from './wallets.repository.js';
 
 interface AuthenticatedRequest {
-  user: { id: string };
+  user: { id: number };
 }
 
 function getWalletKey(context: ExecutionContext): string {

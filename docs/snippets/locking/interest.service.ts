@@ -9,7 +9,7 @@ export class InterestService {
     private readonly wallets: WalletsRepository,
   ) {}
 
-  async addInterestIfIdle(id: string): Promise<boolean> {
+  async addInterestIfIdle(id: number): Promise<boolean> {
     const lock = await this.locks.tryAcquire(`wallet:${id}`);
     if (lock === null) return false;
     try {

@@ -6,15 +6,15 @@ import { OrdersRepository } from './orders.repository.js';
 export class OrdersService {
   constructor(private readonly orders: OrdersRepository) {}
 
-  @Locked((id: string) => `order:${id}`)
-  async ship(id: string): Promise<void> {
+  @Locked((id: number) => `order:${id}`)
+  async ship(id: number): Promise<void> {
     const status = await this.orders.getStatus(id);
     if (status !== 'paid') throw new ConflictException(`The order is already ${status}`);
     await this.orders.setStatus(id, 'shipped');
   }
 
-  @Locked((id: string) => `order:${id}`)
-  async cancel(id: string): Promise<void> {
+  @Locked((id: number) => `order:${id}`)
+  async cancel(id: number): Promise<void> {
     const status = await this.orders.getStatus(id);
     if (status !== 'paid') throw new ConflictException(`The order is already ${status}`);
     await this.orders.setStatus(id, 'canceled');

@@ -9,7 +9,7 @@ export class TransfersService {
     private readonly wallets: WalletsRepository,
   ) {}
 
-  async transfer(from: string, to: string, amount: number): Promise<void> {
+  async transfer(from: number, to: number, amount: number): Promise<void> {
     await this.locks.run([`wallet:${from}`, `wallet:${to}`], async () => {
       await this.wallets.setBalance(from, (await this.wallets.getBalance(from)) - amount);
       await this.wallets.setBalance(to, (await this.wallets.getBalance(to)) + amount);

@@ -2,13 +2,13 @@ import { Injectable } from '@nestjs/common';
 
 @Injectable()
 export class WalletsRepository {
-  private readonly balances = new Map<string, number>();
+  private readonly balances = new Map<number, number>();
 
-  async getBalance(id: string): Promise<number> {
+  async getBalance(id: number): Promise<number> {
     return this.balances.get(id) ?? 0;
   }
 
-  async setBalance(id: string, balance: number): Promise<void> {
+  async setBalance(id: number, balance: number): Promise<void> {
     this.balances.set(id, balance);
   }
 }

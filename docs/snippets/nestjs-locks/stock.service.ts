@@ -3,8 +3,8 @@ import { Locked, LockService } from 'nestjs-locked';
 
 @Injectable()
 export class StockService {
-  @Locked((sku: string) => `stock:${sku}`, { waitMs: 2_000, leaseMs: 30_000 })
-  async count(sku: string): Promise<string> {
-    return `Counted ${sku} with the token ${LockService.current()?.fencingToken}`;
+  @Locked((id: number) => `stock:${id}`, { waitMs: 2_000, leaseMs: 30_000 })
+  async count(id: number): Promise<string> {
+    return `Counted ${id} with the token ${LockService.current()?.fencingToken}`;
   }
 }

@@ -1,4 +1,4 @@
-import { Controller, Get, Param } from '@nestjs/common';
+import { Controller, Get, Param, ParseIntPipe } from '@nestjs/common';
 import { LockService } from 'nestjs-locked';
 
 @Controller('cars')
@@ -6,7 +6,7 @@ export class CarsController {
   constructor(private readonly lockService: LockService) {}
 
   @Get(':id')
-  async findOne(@Param('id') id: string) {
+  async findOne(@Param('id', ParseIntPipe) id: number) {
     const { holders } = await this.lockService.inspect(`car:${id}`);
     const reservation = holders.find((holder) => holder.reservation)?.reservation;
     return { reservedBy: reservation?.owner ?? null };

@@ -1,4 +1,4 @@
-import { Controller, Headers, Logger, Param, Post } from '@nestjs/common';
+import { Controller, Headers, Logger, Param, ParseIntPipe, Post } from '@nestjs/common';
 import { LockService } from 'nestjs-locked';
 
 @Controller('cars/:id/pickup')
@@ -8,7 +8,7 @@ export class PickupsController {
   constructor(private readonly lockService: LockService) {}
 
   @Post()
-  async pickUp(@Param('id') id: string, @Headers('x-user') user = 'guest') {
+  async pickUp(@Param('id', ParseIntPipe) id: number, @Headers('x-user') user = 'guest') {
     const target = { key: `car:${id}`, owner: user };
     await this.lockService.runWithReservation(target, async () => {
       this.logger.log(`Renting car ${id} to ${user}`);

@@ -1,4 +1,12 @@
-import { ConflictException, Controller, Delete, Headers, Param, Post } from '@nestjs/common';
+import {
+  ConflictException,
+  Controller,
+  Delete,
+  Headers,
+  Param,
+  ParseIntPipe,
+  Post,
+} from '@nestjs/common';
 import { LockService } from 'nestjs-locked';
 
 @Controller('cars/:id/reservation')
@@ -6,7 +14,7 @@ export class RentalsController {
   constructor(private readonly lockService: LockService) {}
 
   @Post()
-  async reserve(@Param('id') id: string, @Headers('x-user') user = 'guest') {
+  async reserve(@Param('id', ParseIntPipe) id: number, @Headers('x-user') user = 'guest') {
     const result = await this.lockService.reserve(`car:${id}`, {
       owner: user,
       ttlMs: 15 * 60_000,
@@ -16,7 +24,7 @@ export class RentalsController {
   }
 
   @Delete()
-  async release(@Param('id') id: string, @Headers('x-user') user = 'guest') {
+  async release(@Param('id', ParseIntPipe) id: number, @Headers('x-user') user = 'guest') {
     const target = { key: `car:${id}`, owner: user };
     return { released: await this.lockService.releaseReservation(target) };
   }

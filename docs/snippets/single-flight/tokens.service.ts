@@ -17,7 +17,7 @@ export class TokensService {
     private readonly config: ConfigService,
   ) {}
 
-  getAccessToken(accountId: string): Promise<string> {
+  getAccessToken(accountId: number): Promise<string> {
     return this.singleFlight.get(`access-token:${accountId}`, async (signal) => {
       const body = new URLSearchParams({
         grant_type: 'refresh_token',

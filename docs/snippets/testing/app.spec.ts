@@ -11,9 +11,9 @@ it('responds with 423 while the wallet is locked', async () => {
     .compile();
   const app = moduleRef.createNestApplication();
   await app.listen(0, '127.0.0.1');
-  const url = `${await app.getUrl()}/wallets/ann/deposit/5`;
+  const url = `${await app.getUrl()}/wallets/7/deposit/5`;
 
-  const lock = await backend.hold('wallet:ann');
+  const lock = await backend.hold('wallet:7');
   expect((await fetch(url, { method: 'POST' })).status).toBe(423);
 
   await lock.release();

@@ -6,5 +6,5 @@ it('adds the amount to the balance', async () => {
   const wallets = new WalletsService(new WalletsRepository());
   attachLockService(wallets, new NoopLockService());
 
-  expect(await wallets.deposit('ann', 5)).toBe(5);
+  expect(await wallets.deposit(7, 5)).toBe(5);
 });

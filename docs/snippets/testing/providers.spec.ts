@@ -13,5 +13,5 @@ it('adds the amount to the balance', async () => {
     ],
   }).compile();
 
-  expect(await moduleRef.get(WalletsService).deposit('ann', 5)).toBe(5);
+  expect(await moduleRef.get(WalletsService).deposit(7, 5)).toBe(5);
 });

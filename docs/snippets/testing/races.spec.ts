@@ -18,12 +18,12 @@ it('loses no concurrent deposit', async () => {
 
   for (const replica of [first, second]) {
     await expectNoRace({
-      reset: () => repository.setBalance('ann', 100),
+      reset: () => repository.setBalance(7, 100),
       calls: [
-        () => first.get(WalletsService).deposit('ann', 10),
-        () => replica.get(WalletsService).deposit('ann', 5),
+        () => first.get(WalletsService).deposit(7, 10),
+        () => replica.get(WalletsService).deposit(7, 5),
       ],
-      read: () => repository.getBalance('ann'),
+      read: () => repository.getBalance(7),
     });
   }
   await Promise.all([first.close(), second.close()]);

@@ -16,8 +16,8 @@ it('stops waiting for a locked wallet after 20 seconds', async () => {
     providers: [WalletsService, WalletsRepository],
   }).compile();
 
-  await backend.hold('wallet:ann');
-  const deposit = moduleRef.get(WalletsService).deposit('ann', 5);
+  await backend.hold('wallet:7');
+  const deposit = moduleRef.get(WalletsService).deposit(7, 5);
   await Promise.all([
     expect(deposit).rejects.toThrow(LockNotAcquiredError),
     vi.advanceTimersByTimeAsync(20_000),

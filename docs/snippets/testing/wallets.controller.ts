@@ -6,7 +6,10 @@ export class WalletsController {
   constructor(private readonly wallets: WalletsService) {}
 
   @Post(':id/deposit/:amount')
-  deposit(@Param('id') id: string, @Param('amount', ParseIntPipe) amount: number) {
+  deposit(
+    @Param('id', ParseIntPipe) id: number,
+    @Param('amount', ParseIntPipe) amount: number,
+  ) {
     return this.wallets.deposit(id, amount);
   }
 }

@@ -12,10 +12,10 @@ it('rejects a deposit while the wallet is locked', async () => {
   }).compile();
   const wallets = moduleRef.get(WalletsService);
 
-  const lock = await backend.hold('wallet:ann');
-  await expect(wallets.deposit('ann', 5)).rejects.toThrow(LockNotAcquiredError);
+  const lock = await backend.hold('wallet:7');
+  await expect(wallets.deposit(7, 5)).rejects.toThrow(LockNotAcquiredError);
 
   await lock.release();
-  expect(await wallets.deposit('ann', 5)).toBe(5);
+  expect(await wallets.deposit(7, 5)).toBe(5);
   await moduleRef.close();
 });

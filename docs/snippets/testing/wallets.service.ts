@@ -6,8 +6,8 @@ import { WalletsRepository } from './wallets.repository.js';
 export class WalletsService {
   constructor(private readonly repository: WalletsRepository) {}
 
-  @Locked((id: string) => `wallet:${id}`)
-  async deposit(id: string, amount: number): Promise<number> {
+  @Locked((id: number) => `wallet:${id}`)
+  async deposit(id: number, amount: number): Promise<number> {
     const balance = (await this.repository.getBalance(id)) + amount;
     await this.repository.setBalance(id, balance);
     return balance;

@@ -1,4 +1,4 @@
-import { Controller, Delete, Headers, Param, Post, Put } from '@nestjs/common';
+import { Controller, Delete, Headers, Param, ParseIntPipe, Post, Put } from '@nestjs/common';
 import { type KeyHolder, LockService } from 'nestjs-locked';
 
 const ttlMs = 60_000;
@@ -8,7 +8,10 @@ export class DocumentsController {
   constructor(private readonly lockService: LockService) {}
 
   @Post()
-  async open(@Param('id') id: string, @Headers('x-user') user = 'guest'): Promise<KeyHolder> {
+  async open(
+    @Param('id', ParseIntPipe) id: number,
+    @Headers('x-user') user = 'guest',
+  ): Promise<KeyHolder> {
     const result = await this.lockService.reserve(`document:${id}`, { owner: user, ttlMs });
     if (!result.reserved) return result.holder;
 
@@ -22,13 +25,13 @@ export class DocumentsController {
   }
 
   @Put()
-  async keepOpen(@Param('id') id: string, @Headers('x-user') user = 'guest') {
+  async keepOpen(@Param('id', ParseIntPipe) id: number, @Headers('x-user') user = 'guest') {
     const target = { key: `document:${id}`, owner: user };
     return (await this.lockService.extendReservation(target, { ttlMs })) !== null;
   }
 
   @Delete()
-  async close(@Param('id') id: string, @Headers('x-user') user = 'guest') {
+  async close(@Param('id', ParseIntPipe) id: number, @Headers('x-user') user = 'guest') {
     return this.lockService.releaseReservation({ key: `document:${id}`, owner: user });
   }
 }

@@ -15,7 +15,7 @@ export function getEditKind({ stored, next }: EntryChange): EditKind | undefined
 /**
  * Returns the edit that makes these changes, or undefined if one edit cannot make them all. Each change must have an
  * `EditKind`. A heartbeat or a leave applies only to the entry as it was last seen, so a delayed one has no effect
- * after a later heartbeat or an eviction. See docs/adr/0048-the-store-edits-a-busy-queue.md for why this is safe.
+ * after a later heartbeat or an eviction. See docs/adr/0011-server-side-edits.md for why this is safe.
  */
 export function createEdit(
   write: Pick<CasEdit, 'key' | 'notify' | 'claimLifetimeMs'> & Pick<CasWrite, 'expected'>,

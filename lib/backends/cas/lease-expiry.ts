@@ -6,7 +6,7 @@ import { type ClaimEntry, PENDING_VERSION } from './queue-codec.js';
 /**
  * Defines when a lease expires, for the process that owns the claim and for the processes that observe the claim.
  * Mutual exclusion on a compare-and-swap store depends entirely on this rule. See
- * docs/adr/0010-one-value-for-the-queue-of-a-key.md for the proof.
+ * docs/adr/0010-compare-and-swap-queue.md for the proof.
  *
  * A heartbeat is stored after the holder sends it, and before any observer receives it. So the holder counts the lease
  * from the time of sending, and observers count the lease from the time of receipt. To allow for clock drift, the

@@ -103,7 +103,7 @@ export class WriteHistory implements WritingClaim {
 
   /**
    * Returns whether an entry that holds the key can be granted at this time without another heartbeat. See
-   * docs/adr/0048-the-store-edits-a-busy-queue.md for the proof.
+   * docs/adr/0011-server-side-edits.md for the proof.
    */
   canRelyOn({ sequence, needsRenumbering }: FirstClaim, time: Instant): boolean {
     const { lastHeartbeat: heartbeat } = this;

@@ -58,6 +58,7 @@ interface Queue {
 /**
  * Stores locks in the memory of this process. Other processes do not see them, so use this backend only in tests, or if
  * the application runs as a single process. `LockModule` uses this backend if you do not set `backend`.
+ * Each instance has its own locks, so two Nest applications in one process share locks only if they get the same one.
  *
  * The locks never expire, regardless of `leaseMs`, because the backend and the holders run in the same process and can
  * only crash together. Reservations expire after their `ttlMs`, and are lost when the process ends.

@@ -8,7 +8,7 @@
  * | placeholder | a random, negative `version`, `expiresAt`. A command on a key without a document leaves it    |
  *
  * A command that changes no value adds `readId`, `readAt` and `needsBlock`, and the next write removes them. A TTL
- * index deletes a document after `expiresAt`. See docs/adr/0039-on-mongodb-a-read-is-a-write.md for why versions rise.
+ * index deletes a document after `expiresAt`. See docs/adr/0013-mongodb.md for why versions rise.
  */
 import { isUtf8 } from 'node:buffer';
 import type { Document } from 'mongodb';

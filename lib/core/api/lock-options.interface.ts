@@ -23,8 +23,10 @@ export interface AcquireOptions {
    */
   readonly leaseMs?: number | undefined;
   /**
-   * The longest time for which the lock may be held, in milliseconds. After that, the lock counts as lost and
-   * `lock.signal` aborts. Default: no limit.
+   * The longest time for which the lock may be held, in milliseconds. After that, the lock is lost at once and
+   * `lock.signal` aborts, but your code is not interrupted: the call fails with LockLostError only when your code
+   * returns. The TTL of a package that does not renew its locks corresponds to this option, not to `leaseMs`.
+   * Default: no limit.
    */
   readonly maxHoldMs?: number | undefined;
   /**

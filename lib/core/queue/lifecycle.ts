@@ -29,7 +29,7 @@ const BLOCKED_THRESHOLD_MS = 50;
 const backendUseCounts = new ProviderMap<number>();
 
 /**
- * Shuts a lock manager down. No state hands on the key of code that may still be running (docs/adr/0058). The state is
+ * Shuts a lock manager down. No state hands on the key of code that may still be running (docs/adr/0005). The state is
  * `Runtime.stage`:
  *
  * | State    | Entered when                     | A held lock                    | A waiter                          |

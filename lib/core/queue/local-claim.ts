@@ -13,7 +13,7 @@ export type LocalLock = SingleLockHandle<LocalClaim>;
 
 /**
  * A claim together with the callers of this process that use it: one waiter before the grant, and locks after the
- * grant. This class extends Claim instead of wrapping it, so that a claim is a single object (docs/adr/0024).
+ * grant. This class extends Claim instead of wrapping it, so that a claim is a single object (docs/adr/0002).
  */
 export class LocalClaim extends Claim {
   /**

@@ -29,7 +29,7 @@ import { ReservationSnapshot } from './reservation-snapshot.js';
 
 /**
  * Reserves, extends and releases keys for LockManager, which documents these methods. It keeps no state between calls,
- * because a reservation exists only in the backend. See docs/adr/0038.
+ * because a reservation exists only in the backend. See docs/adr/0014.
  *
  * A call for several keys handles one key after the other. It reserves them in ascending order, and releases them in
  * descending order. So of two calls for the same keys, the one that gets the first key also gets the others.

@@ -1,20 +1,17 @@
-// Follows the quick start of README as a new user does: in a project of `nest new`, with the text of its code blocks.
-import { exec } from 'node:child_process';
+// Follows the examples of README as a new user does: in a project of `nest new`, with the text of the code blocks.
 import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
-import { promisify } from 'node:util';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { LockManager } from 'nestjs-locked';
 import { RedisBackend } from 'nestjs-locked/redis';
 import { Installation, npm, pack } from '../../support/processes/installation.js';
-import { TestProcess } from '../../support/processes/test-process.js';
 import { ROOT } from '../../support/repository/source.js';
-import { findFreePort } from '../../support/servers/free-port.js';
 import { type RedisServer, startRedisServer } from '../../support/servers/redis-server.js';
-import { NonRetryableError, until } from '../../support/time/until.js';
+import { until } from '../../support/time/until.js';
+import { Terminals } from './terminals.js';
 
 /** The options are the defaults of each CLI, except that nothing is downloaded besides the dependencies. */
 const PROJECTS = [
@@ -23,16 +20,11 @@ const PROJECTS = [
   { name: 'Nest 10, as CommonJS', cli: '10.4.9', options: [] },
 ];
 
-interface Shipment {
-  readonly startedAt: string;
-  readonly endedAt: string;
-}
-
-const [, quickStart = ''] = /^## Quick start\n(.*?)^## /ms.exec(readFileSync(join(ROOT, 'README.md'), 'utf8'))!;
+const README = readFileSync(join(ROOT, 'README.md'), 'utf8');
+const STARTED = /Nest application successfully started/;
 
 /** Receives the data of @nestjs/observe, so that nothing leaves the machine. */
 const collector = createServer((request, response) => request.resume().on('end', () => response.end('{}')));
-let env: NodeJS.ProcessEnv;
 let redis: RedisServer;
 /** The locks of the test, which holds a key until the requests wait for it. */
 let locks: LockManager;
@@ -40,7 +32,6 @@ let locks: LockManager;
 beforeAll(async () => {
   redis = await startRedisServer();
   await once(collector.listen(0, '127.0.0.1'), 'listening');
-  env = { REDIS_URL: redis.url, OBSERVE_ENDPOINT: `http://127.0.0.1:${(collector.address() as AddressInfo).port}` };
   locks = new LockManager({ backend: new RedisBackend({ url: redis.url }), leaseMs: 120_000 });
 });
 
@@ -50,85 +41,120 @@ afterAll(async () => {
   await redis?.stop();
 });
 
-describe.each(PROJECTS)('the quick start in a new project of $name', ({ cli, options }) => {
+describe.each(PROJECTS)('README in a new project of $name', ({ cli, options }) => {
   const installation = new Installation();
   const project = join(installation.folder, 'shop');
-  const replicas: TestProcess[] = [];
-  let urls: string[];
+  let terminals: Terminals;
 
   beforeAll(async () => {
     installation.install({ '@nestjs/cli': cli });
     const nest = 'node_modules/@nestjs/cli/bin/nest.js';
     installation.run(nest, 'new', 'shop', '--skip-git', '--skip-install', '--package-manager=npm', ...options);
-
-    const [, packages] = /^npm install nestjs-locked (.+)$/m.exec(quickStart)!;
-    const [, olderConfig] = /with NestJS 10 or 11, write `(.+?)`/.exec(quickStart)!;
-    const names = /^1[01]\./.test(cli) ? packages!.replace('@nestjs/config', olderConfig!) : packages!;
-    npm(project, 'install', '--prefer-offline', '--no-audit', '--no-fund', pack(installation.folder), names);
-    for (const [, code, name] of quickStart.matchAll(/^```ts\n(\/\/ (\S+)\n.*?)^```$/gms)) {
-      // The flag refuses to replace a generated file.
-      writeFileSync(join(project, 'src', name!), code!, { flag: 'wx' });
-    }
-    for (const [, name, diff] of quickStart.matchAll(/^```diff\n \/\/ (\S+)\n(.*?)^```$/gms)) addLines(name!, diff!);
-    addReportsController();
-    npm(project, 'run', 'build');
-    urls = [await startReplica(), await startReplica()];
-  }, 900_000);
+    const { port } = collector.address() as AddressInfo;
+    terminals = await Terminals.open(project, { OBSERVE_ENDPOINT: `http://127.0.0.1:${port}` });
+  });
 
   afterAll(async () => {
-    await Promise.all(replicas.map((replica) => replica.stop()));
+    await terminals?.stopApplications();
     installation.remove();
   });
 
-  it('runs the requests of two replicas for one order one after the other', async () => {
-    const responses = await postToBothReplicas('/orders/7/ship', ['order:7']);
-    const shipments = await Promise.all(responses.map((response) => response.json() as Promise<Shipment>));
-    const [first, second] = shipments.toSorted((one, other) => one.startedAt.localeCompare(other.startedAt));
-    expect(Date.parse(second!.startedAt)).toBeGreaterThanOrEqual(Date.parse(first!.endedAt));
+  describe('without a server', () => {
+    beforeAll(async () => {
+      follow('Quick start');
+      await start('npm start', terminals.ports[0]);
+    }, 900_000);
+    afterAll(() => terminals.stopApplications());
+
+    it('runs the two requests of the curl command one after the other', () => expectCurlToTakeTurns('Quick start'));
   });
 
-  it.each(['test', 'test:e2e'])('passes the generated tests of "npm run %s"', async (script) => {
-    const { stdout, stderr } = await promisify(exec)(`npm run ${script}`, {
-      cwd: project,
-      env: { ...process.env, ...env },
+  describe('with two replicas on Redis', () => {
+    beforeAll(async () => {
+      terminals.useServer('REDIS_URL', 'redis://localhost:6379', redis.url);
+      for (const heading of ['Locking across replicas', 'Skipping, LockService and LockInterceptor', 'Cron jobs']) {
+        follow(heading);
+      }
+      // README says this in words.
+      const lines = [
+        "+import { ScheduleModule } from '@nestjs/schedule';",
+        "+import { InvoicesController } from './invoices.controller.js';",
+        "+import { ReportsService } from './reports.service.js';",
+        ...[' imports: [', '+ScheduleModule.forRoot(),', ' controllers: [', '+InvoicesController,'],
+        ...[' providers: [', '+ReportsService,', ''],
+      ];
+      applyDiff('app.module.ts', lines.join('\n'));
+      await start('npm start', terminals.ports[0]);
+      await start(/`(PORT=.+?)`/.exec(getSection('Locking across replicas'))![1]!, terminals.ports[1]);
+    }, 900_000);
+
+    it('runs the two requests of the curl command one after the other', () =>
+      expectCurlToTakeTurns('Locking across replicas'));
+
+    it.each([
+      ['@Locked', '/orders/ID/ship', 'order:7'],
+      ['LockService.run', '/invoices/ID/send', 'invoice:7'],
+      ['LockInterceptor', '/invoices/ID/cancel', 'invoice:7'],
+    ])('lets /7 and /07 wait for one lock with %s, and refuses /+7', async (_, path, key) => {
+      const { pending } = await locks.run(key, async () => {
+        const requests = Promise.all(['7', '07'].map((id, replica) => post(replica, path.replace('ID', id))));
+        await until('both requests wait', async () => (await locks.inspect(key)).waiters.length === 2);
+        return { pending: requests };
+      });
+      expect((await pending).map(({ status }) => status)).toEqual([201, 201]);
+      expect((await post(0, path.replace('ID', '+7'))).status).toBe(400);
+      expect((await post(0, path.replace('ID', 'seven'))).status).toBe(400);
+      expect(terminals.lines.join('\n')).not.toContain('has not found this handler');
     });
-    expect(stdout + stderr).toContain('1 passed');
+
+    it.each([
+      ['onBusy', '/invoices/07/refresh', '', 'Refreshed 7'],
+      ['tryAcquire', '/invoices/07/print', 'Busy', 'Printed 7'],
+    ])('skips a busy key with %s, and otherwise runs and releases', async (_, path, skipped, done) => {
+      expect(await locks.run('invoice:7', async () => (await post(0, path)).text())).toBe(skipped);
+      for (const replica of [0, 1]) expect(await (await post(replica, path)).text()).toBe(done);
+    });
+
+    it('runs each tick of the cron job on one replica', async () => {
+      const getTicks = (): string[] => terminals.lines.flatMap((line) => /Sending the report for .+/.exec(line) ?? []);
+      const before = getTicks().length;
+      await until('two more ticks have run', () => getTicks().length >= before + 2);
+      expect(getTicks()).toEqual([...new Set(getTicks())]);
+    });
+
+    it.each(['test', 'test:e2e'])('passes the generated tests of "npm run %s"', async (script) => {
+      expect(await terminals.run(`npm run ${script} 2>&1`)).toContain('1 passed');
+    });
   });
 
-  it('responds to both requests of the curl command', async () => {
-    const [command] = /^curl .+$/m.exec(quickStart)!;
-    const [first, second] = urls;
-    const { stdout } = await promisify(exec)(
-      command.replace('localhost:3000', first!).replace('localhost:3001', second!),
-    );
-    expect(stdout.match(/"id":"7","startedAt"/g)).toHaveLength(2);
-  });
-
-  it('locks the address of the client with LockInterceptor', async () => {
-    // The address has the second form if the machine has IPv6.
-    await postToBothReplicas('/reports/daily', ['report:127.0.0.1', 'report:::ffff:127.0.0.1']);
-    expect(replicas.flatMap(({ lines }) => lines).join('\n')).not.toContain('has not found this handler');
-  });
-
-  it('locks a block of code with LockService', async () => {
-    await postToBothReplicas('/reports/yearly', ['report:yearly']);
-  });
-
-  /** Adds a controller with LockInterceptor and LockService, which the quick start only mentions. */
-  function addReportsController(): void {
-    const controller = readFileSync(join(import.meta.dirname, 'reports.controller.ts'), 'utf8');
-    installation.write('shop/src/reports.controller.ts', controller);
-    addLines(
-      'app.module.ts',
-      "+import { ReportsController } from './reports.controller.js';\n controllers: [\n+ReportsController,\n",
-    );
+  /** Installs the packages of a section, creates its files, and applies its diffs. */
+  function follow(heading: string): void {
+    const section = getSection(heading);
+    const [, older] = /ith NestJS 10 or 11, write `(.+?)`/.exec(section) ?? [];
+    for (const [, names = ''] of section.matchAll(/^npm install (.+)$/gm)) {
+      const packages = names.split(' ').map((name) => {
+        if (name === 'nestjs-locked') return pack(installation.folder);
+        return /^1[01]\./.test(cli) && older?.startsWith(`${name}@`) ? older : name;
+      });
+      npm(project, 'install', '--prefer-offline', '--no-audit', '--no-fund', ...packages);
+    }
+    for (const [, code, name] of section.matchAll(/^```ts\n(\/\/ (\S+)\n.*?)^```$/gms)) {
+      // The flag refuses to replace a generated file.
+      writeFileSync(join(project, 'src', name!), code!, { flag: 'wx' });
+    }
+    for (const [, name, diff] of section.matchAll(/^```diff\n \/\/ (\S+)\n(.*?)^```$/gms)) applyDiff(name!, diff!);
   }
 
-  /** Adds the marked lines of a diff as a reader does: imports at the top, and the others beside the same code. */
-  function addLines(name: string, diff: string): void {
+  /** Changes the marked lines of a diff as a reader does: imports at the top, and the others beside the same code. */
+  function applyDiff(name: string, diff: string): void {
     let code = readFileSync(join(project, 'src', name), 'utf8');
+    for (const [, removed] of diff.matchAll(/^-(.*\n)/gm)) {
+      expect(code).toContain(removed);
+      code = code.replace(removed!, '');
+    }
     const suffix = code.includes(".js';") ? '.js' : '';
-    for (const [, list, marked = '', call] of diff.matchAll(/(?:(\w+: \[)\n)?((?:^\+.*\n)+)(?: +(await [\w.]+))?/gm)) {
+    const additions = diff.replaceAll(/^-.*\n/gm, '').matchAll(/(?:(\w+: \[)\n)?((?:^\+.*\n)+)(?: +(await [\w.]+))?/gm);
+    for (const [, list, marked = '', call] of additions) {
       const added = marked.replaceAll(/^\+/gm, '').replaceAll(".js';", `${suffix}';`);
       if (list !== undefined) code = code.replace(list, `${list}\n${added}`);
       else code = call === undefined ? added + code : code.replace(call, added + call);
@@ -137,33 +163,28 @@ describe.each(PROJECTS)('the quick start in a new project of $name', ({ cli, opt
     installation.write(`shop/src/${name}`, code);
   }
 
-  /** Starts the built application, and returns its URL when it listens. */
-  async function startReplica(): Promise<string> {
-    const port = await findFreePort();
-    const replica = new TestProcess(join(project, 'dist/main.js'), [], {
-      env: { ...env, PORT: `${port}` },
-    });
-    replicas.push(replica);
-    const url = `http://127.0.0.1:${port}`;
-    await until('the replica listens', () => {
-      if (!replica.isAlive) throw new NonRetryableError(replica.lines.join('\n'));
-      return fetch(url, { method: 'HEAD' });
-    });
-    return url;
+  async function start(command: string, port: number): Promise<void> {
+    await terminals.startApplication(command, STARTED);
+    await until('the application listens', () => fetch(`http://127.0.0.1:${port}`, { method: 'HEAD' }));
   }
 
-  /** Sends a request to each replica, and expects both requests to wait for one of the keys and then to succeed. */
-  async function postToBothReplicas(path: string, keys: string[]): Promise<Response[]> {
-    const { pending } = await locks.run(keys, async () => {
-      const requests = Promise.all(urls.map((url) => fetch(url + path, { method: 'POST' })));
-      await until('both requests wait', async () => {
-        const queues = await Promise.all(keys.map((key) => locks.inspect(key)));
-        return queues.some(({ waiters }) => waiters.length === 2);
-      });
-      return { pending: requests };
-    });
-    const responses = await pending;
-    expect(responses.map(({ status }) => status)).toEqual([201, 201]);
-    return responses;
+  async function expectCurlToTakeTurns(heading: string): Promise<void> {
+    const [command] = /^curl .+$/m.exec(getSection(heading))!;
+    const shipments = (await terminals.run(command)).matchAll(/"id":7,"startedAt":"(.+?)","endedAt":"(.+?)"/g);
+    const times = Array.from(shipments, ([, startedAt, endedAt]) => [startedAt!, endedAt!])
+      .toSorted()
+      .flat();
+    expect(times).toHaveLength(4);
+    expect(times).toEqual(times.toSorted());
+  }
+
+  function post(replica: number, path: string): Promise<Response> {
+    return fetch(`http://127.0.0.1:${terminals.ports[replica]}${path}`, { method: 'POST' });
   }
 });
+
+function getSection(heading: string): string {
+  const section = README.split(/^## /m).find((text) => text.startsWith(`${heading}\n`));
+  if (section === undefined) throw new Error(`README has no section "${heading}"`);
+  return section;
+}

@@ -168,6 +168,8 @@ describe('the site of the documentation', () => {
       ['fencing token', '/failures.html'],
       ['typeorm', '/transactions.html'],
       ['prisma', '/orms/prisma.html'],
+      ['tryLock', '/locking.html'],
+      ['unlock', '/locking.html'],
       ['mutex', '/locking.html'],
       ['semaphore', '/locking.html'],
       ['pool', '/going-to-production.html'],

@@ -6,7 +6,7 @@ import { withApplication } from '../../support/repository/documentation.js';
 
 it('the service of docs/index.md loses none of 20 concurrent deposits', async () => {
   await withApplication(createRootModule({ providers: [WalletsService, WalletsRepository] }), async (app) => {
-    await Promise.all(Array.from({ length: 20 }, () => app.get(WalletsService).deposit('ann', 5)));
-    expect(await app.get(WalletsRepository).getBalance('ann')).toBe(100);
+    await Promise.all(Array.from({ length: 20 }, () => app.get(WalletsService).deposit(7, 5)));
+    expect(await app.get(WalletsRepository).getBalance(7)).toBe(100);
   });
 });

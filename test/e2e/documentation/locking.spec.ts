@@ -20,7 +20,7 @@ describe('docs/locking.md', () => {
   it('does not both ship and cancel an order', async () => {
     await withApplication(createRootModule({ providers: [OrdersService, OrdersRepository] }), async (app) => {
       const orders = app.get(OrdersService);
-      const results = await Promise.allSettled([orders.ship('7'), orders.cancel('7'), orders.cancel('8')]);
+      const results = await Promise.allSettled([orders.ship(7), orders.cancel(7), orders.cancel(8)]);
       expect(results.map(({ status }) => status)).toEqual(['fulfilled', 'rejected', 'fulfilled']);
     });
   });
@@ -28,39 +28,39 @@ describe('docs/locking.md', () => {
   it('loses no money and does not deadlock with opposite transfers', async () => {
     await withApplication(createRootModule({ providers: [TransfersService, WalletsRepository] }), async (app) => {
       const [transfers, wallets] = [app.get(TransfersService), app.get(WalletsRepository)];
-      await wallets.setBalance('ann', 100);
-      const there = Array.from({ length: 10 }, () => transfers.transfer('ann', 'ben', 3));
-      const back = Array.from({ length: 10 }, () => transfers.transfer('ben', 'ann', 1));
+      await wallets.setBalance(7, 100);
+      const there = Array.from({ length: 10 }, () => transfers.transfer(7, 8, 3));
+      const back = Array.from({ length: 10 }, () => transfers.transfer(8, 7, 1));
       await Promise.all([...there, ...back]);
-      expect([await wallets.getBalance('ann'), await wallets.getBalance('ben')]).toEqual([80, 20]);
+      expect([await wallets.getBalance(7), await wallets.getBalance(8)]).toEqual([80, 20]);
     });
   });
 
   it('adds interest only to a wallet that is not locked, and releases the lock', async () => {
     await withApplication(createRootModule({ providers: [InterestService, WalletsRepository] }), async (app) => {
-      const add = (): Promise<boolean> => app.get(InterestService).addInterestIfIdle('ann');
-      await app.get(WalletsRepository).setBalance('ann', 100);
-      const lock = await app.get(LockService).acquire('wallet:ann');
+      const add = (): Promise<boolean> => app.get(InterestService).addInterestIfIdle(7);
+      await app.get(WalletsRepository).setBalance(7, 100);
+      const lock = await app.get(LockService).acquire('wallet:7');
       expect(await add()).toBe(false);
       await lock.release();
       expect([await add(), await add()]).toEqual([true, true]);
-      expect(await app.get(WalletsRepository).getBalance('ann')).toBe(102);
+      expect(await app.get(WalletsRepository).getBalance(7)).toBe(102);
     });
   });
 
   it('runs the requests of one user one at a time, with the user that a guard has set', async () => {
     const canActivate = jest.fn((context: ExecutionContext) => {
-      Object.assign(context.switchToHttp().getRequest<object>(), { user: { id: 'ann' } });
+      Object.assign(context.switchToHttp().getRequest<object>(), { user: { id: 7 } });
       return true;
     });
     const providers = [WalletsRepository, { provide: APP_GUARD, useValue: { canActivate } }];
     await withApplication(createRootModule({ controllers: [BonusController], providers }), async (app) => {
       const url = `${await app.getUrl()}/bonus`;
-      const lock = await app.get(LockService).acquire('wallet:ann');
+      const lock = await app.get(LockService).acquire('wallet:7');
       const balances = Array.from({ length: 5 }, async () => (await fetch(url, { method: 'POST' })).json());
       await until('all requests have passed the guard', () => canActivate.mock.calls.length === 5);
       await setImmediate();
-      expect(await app.get(WalletsRepository).getBalance('ann')).toBe(0);
+      expect(await app.get(WalletsRepository).getBalance(7)).toBe(0);
       await lock.release();
       expect((await Promise.all(balances)).toSorted()).toEqual([1, 2, 3, 4, 5]);
     });
@@ -76,9 +76,9 @@ describe('docs/locking.md', () => {
   it('lets readers share the lock, and queues a new reader behind waiting writers', async () => {
     await withApplication(createRootModule({ providers: [WalletsService, WalletsRepository] }), async (app) => {
       const wallets = app.get(WalletsService);
-      const reader = await app.get(LockService).acquire('wallet:ann', { mode: 'shared' });
-      expect(await wallets.getBalance('ann')).toBe(0);
-      const calls = Promise.all([wallets.deposit('ann', 5), wallets.deposit('ann', 5), wallets.getBalance('ann')]);
+      const reader = await app.get(LockService).acquire('wallet:7', { mode: 'shared' });
+      expect(await wallets.getBalance(7)).toBe(0);
+      const calls = Promise.all([wallets.deposit(7, 5), wallets.deposit(7, 5), wallets.getBalance(7)]);
       await reader.release();
       expect(await calls).toEqual([undefined, undefined, 10]);
     });

@@ -19,9 +19,11 @@ it('lets only the owner extend, use and release a reservation', async () => {
   expect(reservation).toEqual({ expiresAt: expect.any(String) });
   expect(await (await send('POST', 'reservation', 'ann')).json()).toEqual(reservation);
   expect((await send('POST', 'reservation', 'ben')).status).toBe(409);
+  expect((await request('/cars/07/reservation', { method: 'POST' })).status).toBe(409);
+  expect((await request('/cars/+7/reservation', { method: 'POST' })).status).toBe(400);
   expect((await send('POST', 'extension', 'ben')).status).toBe(410);
   expect((await send('POST', 'pickup', 'ben')).status).toBe(423);
-  const notOwned = request.app.get(PickupsController).pickUp('7', 'ben');
+  const notOwned = request.app.get(PickupsController).pickUp(7, 'ben');
   await expect(notOwned).rejects.toMatchObject({ reason: 'not-reserved' });
   expect(await (await send('DELETE', 'reservation', 'ben')).json()).toEqual({ released: false });
   expect(await (await send('POST', 'extension', 'ann')).json()).toEqual({ expiresAt: expect.any(String) });

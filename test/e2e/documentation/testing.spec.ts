@@ -25,9 +25,9 @@ describe('expectNoRace of docs/testing.md', () => {
     const [first, second] = [startReplica(), startReplica()];
     const comparison = expectNoRace(
       {
-        reset: () => repository.setBalance('ann', 100),
-        calls: [() => first.deposit('ann', 10), () => second.deposit('ann', 5)],
-        read: () => repository.getBalance('ann'),
+        reset: () => repository.setBalance(7, 100),
+        calls: [() => first.deposit(7, 10), () => second.deposit(7, 5)],
+        read: () => repository.getBalance(7),
       },
       1,
     );

@@ -19,7 +19,7 @@ class WriteOnlyCheckService {
     private readonly pool: Pool,
   ) {}
 
-  async deposit(id: string, amount: number): Promise<void> {
+  async deposit(id: number, amount: number): Promise<void> {
     await this.locks.run(`wallet:${id}`, async (lock) => {
       const { rows } = await this.pool.query('SELECT balance FROM wallet WHERE id = $1', [id]);
       await this.pool.query('UPDATE wallet SET balance = $3, fence = $2 WHERE id = $1 AND fence <= $2', [
@@ -36,8 +36,8 @@ describe('the fencing tokens of docs/failures.md', () => {
     const [, addColumn] = /^```sql\n(.+?)^```/ms.exec(readFileSync(join(ROOT, 'docs/failures.md'), 'utf8')) ?? [];
     await server.admin.query(`
       DROP TABLE IF EXISTS wallet;
-      CREATE TABLE wallet (id text PRIMARY KEY, balance integer NOT NULL);
-      INSERT INTO wallet VALUES ('ann', 100);
+      CREATE TABLE wallet (id integer PRIMARY KEY, balance integer NOT NULL);
+      INSERT INTO wallet VALUES (7, 100);
       ${addColumn}`);
   });
 
@@ -47,14 +47,14 @@ describe('the fencing tokens of docs/failures.md', () => {
 
   it('rejects the stale write with the code of the page, so that a retry gives the right balance', async () => {
     expect(await overlapDeposits(WalletsService)).toEqual({ accepted: [105], balance: 105 });
-    await withWallets(WalletsService, server.admin, (wallets) => wallets.deposit('ann', 10));
+    await withWallets(WalletsService, server.admin, (wallets) => wallets.deposit(7, 10));
     expect(await readBalance()).toBe(115);
   });
 
   it('rejects the read of a holder whose token is smaller than the stored token', async () => {
     await server.admin.query('UPDATE wallet SET fence = $1', [2n ** 63n - 1n]);
     await withWallets(WalletsService, server.admin, async (wallets) => {
-      await expect(wallets.deposit('ann', 10)).rejects.toThrow('has a later holder');
+      await expect(wallets.deposit(7, 10)).rejects.toThrow('has a later holder');
     });
     expect(await readBalance()).toBe(100);
   });
@@ -77,11 +77,10 @@ async function overlapDeposits(service: Type<Wallets>): Promise<{ accepted: numb
     return result;
   };
   await withWallets(service, { query }, async (wallets, locks) => {
-    const first = Promise.allSettled([wallets.deposit('ann', 10)]);
+    const first = Promise.allSettled([wallets.deposit(7, 10)]);
     await until('A has read', () => pausedWrites.length === 1);
-    for (const { claim } of (await locks.inspect('wallet:ann')).holders)
-      await locks.forceRelease('wallet:ann', { claim });
-    const second = wallets.deposit('ann', 5);
+    for (const { claim } of (await locks.inspect('wallet:7')).holders) await locks.forceRelease('wallet:7', { claim });
+    const second = wallets.deposit(7, 5);
     await until('B has read', () => pausedWrites.length === 2);
     pausedWrites.shift()?.();
     expect(await first).toMatchObject([{ status: 'rejected' }]);

@@ -4,6 +4,7 @@ import { LockInterceptor, LockService } from 'nestjs-locked';
 import { AppModule } from '../../../docs/snippets/key-from-input/app.module.js';
 import { CouponsController } from '../../../docs/snippets/key-from-input/coupons.controller.js';
 import { DraftsController } from '../../../docs/snippets/key-from-input/drafts.controller.js';
+import { RefundsController } from '../../../docs/snippets/key-from-input/refunds.controller.js';
 import { Replicas } from '../../support/applications/replicas.js';
 import { type RedisServer, startRedisServer } from '../../support/servers/redis-server.js';
 import { until } from '../../support/time/until.js';
@@ -29,7 +30,7 @@ describe('the recipe "Keys from client input"', () => {
   beforeAll(async () => {
     redis = await startRedisServer();
     process.env['REDIS_URL'] = redis.url;
-    const controllers = [CouponsController, DraftsController, UncheckedController];
+    const controllers = [CouponsController, DraftsController, RefundsController, UncheckedController];
     replicas = await Replicas.start(AppModule, { controllers });
   });
   afterAll(async () => {
@@ -64,6 +65,16 @@ describe('the recipe "Keys from client input"', () => {
     await until('the request waits', async () => (await locks.inspect(key)).waiters.length > 0);
     await lock.release();
     expect(await (await response).json()).toEqual(body);
+  });
+
+  it.each(['ship', 'refund'])('orders/:id/%s locks order:7 for the ID 07, and rejects +7', async (action) => {
+    const locks = replicas.apps[1].get(LockService);
+    const lock = await locks.acquire('order:7');
+    const response = post(`orders/07/${action}`, undefined);
+    await until('the request waits', async () => (await locks.inspect('order:7')).waiters.length > 0);
+    expect((await post(`orders/+7/${action}`, undefined)).status).toBe(400);
+    await lock.release();
+    expect(await (await response).json()).toEqual({ id: 7 });
   });
 
   it('does not let a user wait for the keys of another user', async () => {

@@ -48,7 +48,7 @@ it('the store of docs/migration/nestjs-locks.md registers itself, shows on the d
   const { fencingToken } = (await store.acquire('stock:7', 'a', 60_000)) as { fencingToken: number };
   const locks = request.app.get(LockService);
   const queued = new Promise<void>((resolve) => locks.subscribe(({ type }) => type === 'queued' && resolve()));
-  const refused = captureError(request.app.get(StockService).count('7'));
+  const refused = captureError(request.app.get(StockService).count(7));
   await Promise.race([queued, refused]);
   await advanceSeconds(2);
   expect(await refused).toMatchObject({ code: 'LOCK_NOT_ACQUIRED' });
@@ -57,7 +57,7 @@ it('the store of docs/migration/nestjs-locks.md registers itself, shows on the d
   const page = await request('/locks/state', { method: 'POST', headers, body: '{"prefix":"","key":"stock:7"}' });
   expect(await page.json()).toMatchObject({ state: { queue: { holder: { operation: '@nestjs/locks' } } } });
   await store.release('stock:7', 'a');
-  const token = (await request.app.get(StockService).count('7')).split(' ').at(-1)!;
+  const token = (await request.app.get(StockService).count(7)).split(' ').at(-1)!;
   expect(BigInt(token)).toBeGreaterThan(convertToken(fencingToken));
 });
 

@@ -32,7 +32,8 @@ afterAll(async () => {
 
 describe('the quick start of README', () => {
   it('adds lines of the module that this test runs', () => {
-    const [block] = /^ \/\/ app\.module\.ts$.*?^```/ms.exec(readFileSync(join(ROOT, 'README.md'), 'utf8'))!;
+    const [, section] = readFileSync(join(ROOT, 'README.md'), 'utf8').split('## Locking across replicas\n');
+    const [block] = /^ \/\/ app\.module\.ts$.*?^```/ms.exec(section!)!;
     const module = readFileSync(join(ROOT, 'docs/snippets/quick-start/app.module.ts'), 'utf8');
     for (const [, line] of block.matchAll(/^\+ *(.+?),?$/gm)) expect(module).toContain(line);
   });
@@ -49,7 +50,7 @@ describe('the quick start of README', () => {
           const first = fetch(url, { method: 'POST' });
           await until('the request waits', async () => (await locks.inspect(KEY)).waiters.length > 0);
           await lock.release();
-          expect(await (await fastForward(first, [app, other])).json()).toMatchObject({ id: '7' });
+          expect(await (await fastForward(first, [app, other])).json()).toMatchObject({ id: 7 });
 
           await fastForward(locks.acquire(KEY), [app, other]);
           const second = await fastForward(fetch(url, { method: 'POST' }), [app, other]);

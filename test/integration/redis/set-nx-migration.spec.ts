@@ -20,7 +20,7 @@ class Before {
     private readonly balances: BalancesRepository,
   ) {}
 
-  async deposit(wallet: string, amount: number): Promise<void> {
+  async deposit(wallet: number, amount: number): Promise<void> {
     if (!(await this.redis.set(`lock:${wallet}`, 'old', 'PX', 120_000, 'NX'))) throw new ConflictException();
     try {
       await this.balances.write(wallet, (await this.balances.read(wallet)) + amount);
@@ -35,8 +35,8 @@ class Before {
 class After {
   constructor(private readonly balances: BalancesRepository) {}
 
-  @Locked((wallet: string) => `wallet:${wallet}`, { waitMs: 0 })
-  async deposit(wallet: string, amount: number): Promise<void> {
+  @Locked((wallet: number) => `wallet:${wallet}`, { waitMs: 0 })
+  async deposit(wallet: number, amount: number): Promise<void> {
     await this.balances.write(wallet, (await this.balances.read(wallet)) + amount);
   }
 }
@@ -50,7 +50,7 @@ class Balances extends BalancesRepository {
     return this.balance;
   }
 
-  async write(_wallet: string, balance: number): Promise<void> {
+  async write(_wallet: number, balance: number): Promise<void> {
     const delay = this.beforeNextWrite;
     this.beforeNextWrite = undefined;
     await delay?.();
@@ -96,13 +96,13 @@ async function overlapDeposits(first: Type<Wallets>, second: Type<Wallets>): Pro
     withReplica(second, balances, async (other) => {
       // With `waitMs: 0`, Redis has one second to answer. A call that took longer has not started, and is repeated.
       balances.beforeNextWrite = async () => {
-        do refusal = await other.deposit('ann', 5).catch((error: unknown) => error);
+        do refusal = await other.deposit(7, 5).catch((error: unknown) => error);
         while (refusal instanceof LockBackendError);
       };
-      await until('the holder has deposited', () => holder.deposit('ann', 10).then(() => true));
-      expect(await redis.exists('lock:ann')).toBe(0);
+      await until('the holder has deposited', () => holder.deposit(7, 10).then(() => true));
+      expect(await redis.exists('lock:7')).toBe(0);
       if (refusal === undefined) return;
-      await until('the other replica has deposited', () => other.deposit('ann', 5).then(() => true));
+      await until('the other replica has deposited', () => other.deposit(7, 5).then(() => true));
     }),
   );
   return { refusal, balance: balances.balance };

@@ -78,7 +78,7 @@ describe('the recipe "Refreshing a token or filling a cache once"', () => {
 
   it('sends each rotating refresh token once', async () => {
     const repository = new RefreshTokensRepository();
-    await repository.save('ann', 'refresh 0');
+    await repository.save(7, 'refresh 0');
     provider.respond = async () => {
       await untilAllWait();
       const { length } = provider.requests;
@@ -86,11 +86,11 @@ describe('the recipe "Refreshing a token or filling a cache once"', () => {
     };
     const getTokens = (): Promise<string[]> =>
       replicas.callConcurrently(CALLERS, (app) =>
-        new TokensService(app.get(SingleFlightService), repository, app.get(ConfigService)).getAccessToken('ann'),
+        new TokensService(app.get(SingleFlightService), repository, app.get(ConfigService)).getAccessToken(7),
       );
 
     expect(await getTokens()).toEqual(forAllCallers('access 1'));
-    await expire('cache:access-token:ann', 0.9 * 3_600_000);
+    await expire('cache:access-token:7', 0.9 * 3_600_000);
     expect(await getTokens()).toEqual(forAllCallers('access 2'));
     const sent = provider.requests.map(({ body }) => new URLSearchParams(body).get('refresh_token'));
     expect(sent).toEqual(['refresh 0', 'refresh 1']);
@@ -98,12 +98,12 @@ describe('the recipe "Refreshing a token or filling a cache once"', () => {
 
   it('caches an access token that has no lifetime', async () => {
     const repository = new RefreshTokensRepository();
-    await repository.save('ben', 'refresh');
+    await repository.save(8, 'refresh');
     provider.respond = async () => [200, { access_token: 'access' }];
     const [app] = replicas.apps;
     const tokens = new TokensService(app.get(SingleFlightService), repository, app.get(ConfigService));
-    expect(await tokens.getAccessToken('ben')).toBe('access');
-    await expire('cache:access-token:ben', 0.9 * 60_000);
+    expect(await tokens.getAccessToken(8)).toBe('access');
+    await expire('cache:access-token:8', 0.9 * 60_000);
   });
 
   function getRates(count: number): Promise<unknown[]> {

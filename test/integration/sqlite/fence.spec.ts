@@ -7,7 +7,7 @@ import { LockManager, type RunOptions } from 'nestjs-locked';
 import { afterCommit, fence, FencedTransactions, fromTypeOrm, withoutTransaction } from 'nestjs-locked/transactions';
 import { MemoryBackend } from '../../../lib/backends/memory/index.js';
 import { loadSqlite, type SqliteDatabase } from '../../../lib/backends/sqlite/sqlite.driver.js';
-import { BrokenBackend } from '../../../sample/07-transactions/broken.backend.js';
+import { BrokenBackend } from '../../../demo/break-the-lock/broken.backend.js';
 import { describeWithSqlite } from '../../support/backends/sqlite-node.js';
 
 const TABLE = 'nestjs_locked_fences';

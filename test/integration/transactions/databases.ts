@@ -1,5 +1,5 @@
 import { describe } from '@jest/globals';
-import { type Database } from '../../../sample/07-transactions/database.js';
+import { type Database } from '../../../demo/break-the-lock/database.js';
 import { startMariaDb } from '../../support/servers/mariadb-server.js';
 import { startPostgres } from '../../support/servers/postgres-server.js';
 import { useDatabase } from '../../support/servers/use-database.js';

@@ -9,9 +9,9 @@ import {
   fenceTableSql,
   withoutTransaction,
 } from 'nestjs-locked/transactions';
-import { BrokenBackend } from '../../../sample/07-transactions/broken.backend.js';
-import { type Database } from '../../../sample/07-transactions/database.js';
-import { openDatabase } from '../../../sample/07-transactions/open-database.js';
+import { BrokenBackend } from '../../../demo/break-the-lock/broken.backend.js';
+import { type Database } from '../../../demo/break-the-lock/database.js';
+import { openDatabase } from '../../../demo/break-the-lock/open-database.js';
 import { MemoryBackend } from '../../../lib/backends/memory/index.js';
 import { describeDatabases } from './databases.js';
 

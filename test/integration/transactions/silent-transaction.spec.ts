@@ -1,8 +1,8 @@
 import { expect, it } from '@jest/globals';
 import { LockManager } from 'nestjs-locked';
-import { createTransactions } from '../../../sample/07-transactions/break-the-lock.js';
-import { BrokenBackend } from '../../../sample/07-transactions/broken.backend.js';
-import { openDatabase } from '../../../sample/07-transactions/open-database.js';
+import { createTransactions } from '../../../demo/break-the-lock/break-the-lock.js';
+import { BrokenBackend } from '../../../demo/break-the-lock/broken.backend.js';
+import { openDatabase } from '../../../demo/break-the-lock/open-database.js';
 import { startMariaDb } from '../../support/servers/mariadb-server.js';
 import { startPostgres } from '../../support/servers/postgres-server.js';
 

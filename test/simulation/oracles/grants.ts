@@ -8,7 +8,7 @@ type Grant = Entry<'acquired'>;
  * - Locks whose claim was granted before the store forgot grants. Another grant may have overtaken the answer, or the
  *   claim was handed over within its process after another grant.
  * - Locks whose claim first asked before the store forgot grants, and got no answer to that. They know no sequence that
- *   they could give up (ADR 19).
+ *   they could give up (ADR 8).
  */
 export function groupGrantsByKey(history: readonly Entry[]): Map<string, Grant[]> {
   const forgotten = findDataLossTimes(history);

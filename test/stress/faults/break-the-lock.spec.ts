@@ -11,7 +11,7 @@ it('npm run break-the-lock loses additions on both databases, and none with a fe
   const [postgres, mariaDb] = await Promise.all([startPostgres(), startMariaDb()]);
   try {
     const env = { ...process.env, NO_COLOR: '1', DATABASE_URL: postgres.url, MYSQL_URL: mariaDb.url };
-    const args = [...LOADER, 'sample/07-transactions/main.ts'];
+    const args = [...LOADER, 'demo/break-the-lock/main.ts'];
     const child = spawn(process.execPath, args, { env, timeout: 580_000 });
     const [[code], stdout, stderr] = await Promise.all([once(child, 'exit'), text(child.stdout), text(child.stderr)]);
     expect({ code, stdout, stderr }).toEqual({

@@ -5,7 +5,7 @@ import { it } from '@jest/globals';
 import { requireProgram } from '../../../tools/requirements.mjs';
 import { ROOT } from '../../support/repository/source.js';
 
-// The sample exits with an error if it oversells under a lock. .ci/run starts it with its default backend.
+// The demo exits with an error if it oversells under a lock. .ci/run starts it with its default backend.
 it.each(['redis', 'zookeeper', 'postgres', 'etcd', 'shared-memory'])('npm start passes on %s', async (backend) => {
   const env = { ...process.env, PATH: `${dirname(requireProgram('etcd'))}${delimiter}${process.env['PATH']}` };
   const args = ['tools/start.mjs', '--backend', backend, '--processes', '4'];

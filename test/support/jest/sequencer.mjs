@@ -24,6 +24,7 @@ const LONGEST = [
   'compat/servers/nestjs-locks/servers',
   'compat/packages/orms/adapters',
   'compat/packages/quick-start',
+  'compat/packages/samples',
   'compat/packages/site',
   'compat/packages/migration/migration',
 ].map((name) => join(import.meta.dirname, '../..', `${name}.spec.ts`));

@@ -84,7 +84,7 @@ export function packClone(clone: string, folder: string, ...options: readonly st
 /** Copies the sources and pages of this clone to a temporary folder, and returns that folder. */
 export function copyOfClone(): string {
   const clone = mkdtempSync(join(tmpdir(), 'nestjs-locked-clone-'));
-  const isLeftOut = /^(\.git|dist.*|sample|test)$|node_modules|\.vitepress/;
+  const isLeftOut = /^(\.git|dist.*|demo|sample|test)$|node_modules|\.vitepress/;
   cpSync(ROOT, clone, { recursive: true, filter: (path) => !isLeftOut.test(relative(ROOT, path)) });
   borrowPackages(clone);
   return clone;

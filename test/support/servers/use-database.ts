@@ -1,6 +1,6 @@
 import { afterAll, beforeAll } from '@jest/globals';
-import { type Database } from '../../../sample/07-transactions/database.js';
-import { openDatabase } from '../../../sample/07-transactions/open-database.js';
+import { type Database } from '../../../demo/break-the-lock/database.js';
+import { openDatabase } from '../../../demo/break-the-lock/open-database.js';
 
 export type StartServer = () => Promise<{ readonly url: string; stop(): Promise<void> }>;
 

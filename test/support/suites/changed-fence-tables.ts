@@ -3,8 +3,8 @@ import { beforeEach, expect, it } from '@jest/globals';
 import { type Lock, LockManager } from 'nestjs-locked';
 import { type LockBackend } from 'nestjs-locked/backend';
 import { fence, FencedTransactions, fenceTableSql } from 'nestjs-locked/transactions';
-import { BrokenBackend } from '../../../sample/07-transactions/broken.backend.js';
-import { type Database } from '../../../sample/07-transactions/database.js';
+import { BrokenBackend } from '../../../demo/break-the-lock/broken.backend.js';
+import { type Database } from '../../../demo/break-the-lock/database.js';
 import { type StartServer, useDatabase } from '../servers/use-database.js';
 
 const TABLE = 'nestjs_locked_fences';

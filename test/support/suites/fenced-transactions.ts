@@ -9,9 +9,9 @@ import { INTERNALS } from '../../../lib/core/api/internals.js';
 import { CallCounter } from '../../../lib/features/diagnostics/reports/call-counter.js';
 import { type Outcome, sum } from '../../../lib/features/diagnostics/reports/operation-report.js';
 import { systemClock } from '../../../lib/utils/clock.js';
-import { readBalance, createAccount, createTransactions } from '../../../sample/07-transactions/break-the-lock.js';
-import { BrokenBackend } from '../../../sample/07-transactions/broken.backend.js';
-import { type Database } from '../../../sample/07-transactions/database.js';
+import { readBalance, createAccount, createTransactions } from '../../../demo/break-the-lock/break-the-lock.js';
+import { BrokenBackend } from '../../../demo/break-the-lock/broken.backend.js';
+import { type Database } from '../../../demo/break-the-lock/database.js';
 import { type StartServer, useDatabase } from '../servers/use-database.js';
 
 const inTransaction: RunOptions = { transaction: true };

@@ -5,6 +5,7 @@ import {
   Headers,
   Param,
   ParseDatePipe,
+  ParseIntPipe,
   Post,
 } from '@nestjs/common';
 import { BookingsService } from './bookings.service.js';
@@ -15,7 +16,7 @@ export class BookingsController {
 
   @Post(':room/bookings')
   async book(
-    @Param('room') room: string,
+    @Param('room', ParseIntPipe) room: number,
     @Body('from', ParseDatePipe) from: Date,
     @Body('to', ParseDatePipe) to: Date,
     @Headers('idempotency-key') key?: string,

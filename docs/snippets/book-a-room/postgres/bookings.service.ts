@@ -3,7 +3,7 @@ import { Pool } from 'pg';
 
 export interface Booking {
   id: string;
-  room: string;
+  room: number;
   from: Date;
   to: Date;
 }
@@ -12,7 +12,7 @@ export interface Booking {
 export class BookingsService {
   constructor(private readonly pool: Pool) {}
 
-  async book(room: string, from: Date, to: Date, key: string): Promise<Booking> {
+  async book(room: number, from: Date, to: Date, key: string): Promise<Booking> {
     await this.pool.query(
       `INSERT INTO booking (client_key, room, during) VALUES ($1, $2, tstzrange($3, $4))
        ON CONFLICT DO NOTHING`,

@@ -13,8 +13,8 @@ export class WalletsService {
     private readonly balances: BalancesRepository,
   ) {}
 
-  @Locked((wallet: string) => `wallet:${wallet}`, { waitMs: 0 })
-  async deposit(wallet: string, amount: number): Promise<void> {
+  @Locked((wallet: number) => `wallet:${wallet}`, { waitMs: 0 })
+  async deposit(wallet: number, amount: number): Promise<void> {
     const owner = randomUUID();
     const acquired = await this.redis.set(`lock:${wallet}`, owner, 'PX', 60_000, 'NX');
     if (!acquired) throw new ConflictException();

@@ -100,7 +100,7 @@ const adaptersByApplication = new WeakMap<ModulesContainer, Map<string, Schedule
 
 /**
  * Gives `@nestjs/schedule` an entry point of its own for one method of one instance, and hides the method from it. So
- * a call of the method is never a tick. See docs/adr/0049-the-scheduler-calls-an-entry-point.md.
+ * a call of the method is never a tick. See docs/adr/0015-scheduled-jobs.md.
  */
 export class ScheduleAdapter {
   private readonly registrations: Registration[] = [];

@@ -100,7 +100,7 @@ describe('a rolling deploy', () => {
       await replicas.end();
       return {
         deposits: replicas.deposits,
-        balance: Number(await redis.admin.get('balance:ann')),
+        balance: Number(await redis.admin.get('balance:7')),
         most: Number(await redis.admin.zscore('most', 'requests')),
       };
     } finally {

@@ -300,7 +300,7 @@ function compile(installation: Installation, snippets: readonly string[]): void 
   for (const file of readdirSync(ORM_SUITES_FOLDER)) installation.copy(join(ORM_SUITES_FOLDER, file), file);
   installation.copy(join(import.meta.dirname, 'run-snippet.mjs'), 'run-snippet.mjs');
   for (const name of snippets) createProject(installation, name);
-  installation.copy(join(ROOT, 'sample/07-transactions/broken.backend.ts'), 'broken.backend.ts');
+  installation.copy(join(ROOT, 'demo/break-the-lock/broken.backend.ts'), 'broken.backend.ts');
   const compilerOptions = {
     module: 'nodenext',
     target: 'es2023',

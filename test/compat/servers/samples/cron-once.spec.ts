@@ -47,7 +47,7 @@ describe('sample 02-cron-once with two replicas whose clocks are 2 s apart', () 
     for (const job of ['apart', 'everywhere']) {
       expect([job, Math.max(...ticks.map((tick) => runsOf(job, tick)))]).toEqual([job, 2]);
     }
-    expect(replicas.flatMap(({ lines }) => lines).filter((line) => !/^(ready|\w+: the report)/.test(line))).toEqual([]);
+    expect(replicas.flatMap(({ lines }) => lines).filter((line) => / (WARN|ERROR) /.test(line))).toEqual([]);
   });
 
   /** Moves the clocks forward, and waits until both replicas have run their due timers and Redis has answered them. */

@@ -36,7 +36,7 @@ describe('sample 08-observability', () => {
     const statuses = (await Promise.all([first.answer, ...others])).map(({ status }) => status);
     expect(statuses.toSorted()).toEqual([201, 201, 201, 423, 423]);
 
-    const operation = { lock_operation: 'Orders.ship', lock_service: 'default', lock_system: 'redis' };
+    const operation = { lock_operation: 'OrdersService.ship', lock_service: 'default', lock_system: 'redis' };
     const busy = { ...operation, error_type: 'busy' };
     await until('all locks are released', async () => (await happened('lock_held')) === 0);
     const series = await scrape();
@@ -75,11 +75,11 @@ describe('sample 08-observability', () => {
 
   /** Causes a lost lock, a failed renewal and a failed release, because a metric is exported after its first event. */
   async function causeFailures(): Promise<void> {
-    const gone = await slowShipment('gone', 5_000);
+    const gone = await slowShipment('4', 5_000);
     await redis.admin.flushall();
     expect((await gone.answer).status).toBe(500);
 
-    const silence = await slowShipment('silence', 6_000);
+    const silence = await slowShipment('5', 6_000);
     redis.pause();
     await until('a renewal has failed', async () => (await happened('lock_renewal_failures_total')) > 0);
     await silence.answer;

@@ -8,13 +8,13 @@ import { LocalServer } from '../../../support/applications/local-server.js';
  */
 export class PaymentProvider extends LocalServer {
   /** The booking of each charge. */
-  readonly charged: string[] = [];
+  readonly charged: number[] = [];
   private readonly responses = new Map<unknown, number>();
   private readonly running = new Set<unknown>();
-  private readonly held = new Map<string, (result: () => void) => void>();
+  private readonly held = new Map<number, (result: () => void) => void>();
 
   protected async handle(request: IncomingMessage, response: ServerResponse): Promise<void> {
-    const { booking, amount } = (await json(request)) as { booking: string; amount: number };
+    const { booking, amount } = (await json(request)) as { booking: number; amount: number };
     const key = request.headers['idempotency-key'];
     if (this.running.has(key)) {
       response.writeHead(409).end('a request with this key still runs');
@@ -34,7 +34,7 @@ export class PaymentProvider extends LocalServer {
   }
 
   /** Holds the next answer for a booking back. Resolves after the charge, to the function that sends the answer. */
-  hold(booking: string): Promise<() => void> {
+  hold(booking: number): Promise<() => void> {
     return new Promise((resolve) => void this.held.set(booking, resolve));
   }
 

@@ -36,37 +36,35 @@ function statuses(answers: readonly HttpResponse[]): number[] {
 
 describe('the recipe "Preventing double bookings" with two replicas', () => {
   const post = inTurns(useTwoReplicas('docs/snippets/book-a-room/postgres/app.module.ts', onPostgres));
-  const book = (room: string, from: string, to: string, key?: string): Promise<HttpResponse> =>
+  const book = (room: number, from: string, to: string, key?: string): Promise<HttpResponse> =>
     post(`rooms/${room}/bookings`, key, { from: `2030-01-01T${from}Z`, to: `2030-01-01T${to}Z` });
 
   it('books a room for one of many clients whose times overlap', async () => {
     const answers = await Promise.all(
-      Array.from({ length: CLIENTS }, (_, n) => book('blue', `10:${10 + n}`, `12:${10 + n}`, `blue-${n}`)),
+      Array.from({ length: CLIENTS }, (_, n) => book(1, `10:${10 + n}`, `12:${10 + n}`, `blue-${n}`)),
     );
     expect(statuses(answers)).toEqual([201, ...Array<number>(CLIENTS - 1).fill(409)]);
     const booked = answers.find(({ status }) => status === 201)!.body as { to: string };
-    const next = await book('blue', booked.to.slice(11, 16), '23:00', 'next');
+    const next = await book(1, booked.to.slice(11, 16), '23:00', 'next');
     expect(next.status).toBe(201);
-    expect((await book('red', '10:30', '11:30', 'other room')).status).toBe(201);
+    expect((await book(2, '10:30', '11:30', 'other room')).status).toBe(201);
   });
 
   it('answers a repeated request with the first booking', async () => {
-    const answers = await Promise.all(
-      Array.from({ length: 10 }, () => book('green', '10:00', '12:00', 'double click')),
-    );
+    const answers = await Promise.all(Array.from({ length: 10 }, () => book(3, '10:00', '12:00', 'double click')));
     expect(new Set(answers.map(({ status, body }) => JSON.stringify([status, body]))).size).toBe(1);
-    expect(answers[0]).toMatchObject({ status: 201, body: { room: 'green', from: '2030-01-01T10:00:00.000Z' } });
-    expect((await book('green', '10:00', '12:00', 'later')).status).toBe(409);
+    expect(answers[0]).toMatchObject({ status: 201, body: { room: 3, from: '2030-01-01T10:00:00.000Z' } });
+    expect((await book(3, '10:00', '12:00', 'later')).status).toBe(409);
   });
 
   it('refuses a key that was used for another booking, and books nothing then', async () => {
-    await book('white', '10:00', '12:00', 'white');
-    expect((await book('white', '13:00', '14:00', 'white')).status).toBe(422);
-    expect((await book('white', '13:00', '14:00', 'other')).status).toBe(201);
+    await book(4, '10:00', '12:00', 'white');
+    expect((await book(4, '13:00', '14:00', 'white')).status).toBe(422);
+    expect((await book(4, '13:00', '14:00', 'other')).status).toBe(201);
   });
 
   it('refuses a missing key, and a booking without a duration', async () => {
-    const answers = [await book('grey', '15:00', '16:00'), await book('grey', '17:00', '17:00', 'empty')];
+    const answers = [await book(5, '15:00', '16:00'), await book(5, '17:00', '17:00', 'empty')];
     expect(statuses(answers)).toEqual([400, 400]);
   });
 });
@@ -108,7 +106,7 @@ it('a room on MariaDB is booked once, and a repeated request gets the first book
     const child = spawn(process.execPath, [...loader, program, server.url], { timeout: 100_000 });
     const [stdout, stderr] = await Promise.all([text(child.stdout), text(child.stderr)]);
     expect(stderr).toBe('');
-    const refused = Array<string>(19).fill('Room blue is taken at that time');
+    const refused = Array<string>(19).fill('Room 1 is taken at that time');
     expect(JSON.parse(stdout)).toEqual({ refused, repeated: true, bookings: 1 });
   } finally {
     await server.stop();

@@ -212,9 +212,9 @@ describe('the recipe "Handing a lock to a BullMQ worker" with two replicas', () 
   });
 
   const startExport = async ({ url }: SampleProcess): Promise<number> =>
-    (await send('POST', `${url}/accounts/acme/export`)).status;
+    (await send('POST', `${url}/accounts/7/export`)).status;
   const tokensOf = ({ lines }: SampleProcess): bigint[] =>
-    lines.flatMap((line) => /^Exporting acme with token (\d+)$/.exec(line)?.slice(1) ?? []).map(BigInt);
+    lines.flatMap((line) => /^Exporting account 7 with token (\d+)$/.exec(line)?.slice(1) ?? []).map(BigInt);
 
   it('keeps the key from the request to the end of the job, over a restart and the crash of a worker', async () => {
     await queue.pause();
@@ -233,7 +233,7 @@ describe('the recipe "Handing a lock to a BullMQ worker" with two replicas', () 
     // The test waits neither for BullMQ's own lock of the job to expire, nor for the backoff of a refused attempt.
     await redis.admin.del(`${queue.toKey('1')}:lock`);
     await until('only the reservation is left', async () => {
-      const { holders } = await observer.inspect('export:acme');
+      const { holders } = await observer.inspect('export:7');
       return holders.length === 1 || storage.pending === 1;
     });
     await until('the second upload arrives', async () => {
@@ -250,11 +250,11 @@ describe('the recipe "Handing a lock to a BullMQ worker" with two replicas', () 
   });
 
   it('does not retry a job whose reservation has ended', async () => {
-    const result = await observer.reserve('export:late', { ttlMs: 3_600_000 });
+    const result = await observer.reserve('export:8', { ttlMs: 3_600_000 });
     if (!result.reserved) throw new Error('the key is not free');
     await observer.releaseReservation(result.reservation);
     await queue.drain();
-    const job = await queue.add('export', { account: 'late', handle: result.reservation.handle }, { attempts: 3 });
+    const job = await queue.add('export', { account: 8, handle: result.reservation.handle }, { attempts: 3 });
     await queue.resume();
 
     await until('the job has failed', () => job.isFailed());

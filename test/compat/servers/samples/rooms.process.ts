@@ -25,7 +25,7 @@ const at = (hour: number, minute: number): Date => new Date(Date.UTC(2030, 0, 1,
 const book = (minute: number, key: string): Promise<string> =>
   app
     .get(BookingsService)
-    .book('blue', at(10, minute), at(12, minute), key)
+    .book(1, at(10, minute), at(12, minute), key)
     .then(
       (booking) => booking.key,
       (error: Error) => error.message,

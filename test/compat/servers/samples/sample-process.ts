@@ -18,7 +18,7 @@ export class SampleProcess extends TestProcess {
     const common = { NO_COLOR: '1', PORT: '0' };
     const [program, args] = name.endsWith('.module.ts')
       ? [join(import.meta.dirname, 'module.process.ts'), [join(ROOT, name)]]
-      : [join(ROOT, 'sample', name, 'main.ts'), []];
+      : [join(ROOT, 'sample', name, 'src/main.ts'), []];
     super(program, args, { env: { ...common, ...env }, imports });
   }
 

@@ -7,13 +7,13 @@ import { Redis } from 'ioredis';
 export class BalancesRepository {
   constructor(private readonly redis: Redis) {}
 
-  async read(wallet: string): Promise<number> {
+  async read(wallet: number): Promise<number> {
     const balance = Number(await this.redis.get(`balance:${wallet}`));
     await sleep(2);
     return balance;
   }
 
-  async write(wallet: string, balance: number): Promise<void> {
+  async write(wallet: number, balance: number): Promise<void> {
     await this.redis.set(`balance:${wallet}`, balance);
   }
 }

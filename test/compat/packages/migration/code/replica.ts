@@ -13,7 +13,7 @@ import { BalancesRepository } from './balances.repository.js';
 import { Partner } from './partner.js';
 
 interface Depositor {
-  deposit(wallet: string, amount: number): Promise<void>;
+  deposit(wallet: number, amount: number): Promise<void>;
 }
 
 /** A replica of an application: deposits 1 again and again until it is told to stop, and reports each deposit. */
@@ -57,7 +57,7 @@ process.exit();
 
 async function depositUntilStopped(): Promise<void> {
   while (!stop.signal.aborted) {
-    await wallets.deposit('ann', 1);
+    await wallets.deposit(7, 1);
     process.send!('deposited');
   }
 }

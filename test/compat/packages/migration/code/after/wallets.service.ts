@@ -6,8 +6,8 @@ import { BalancesRepository } from '../balances.repository.js';
 export class WalletsService {
   constructor(private readonly balances: BalancesRepository) {}
 
-  @Locked((wallet: string) => `wallet:${wallet}`)
-  async deposit(wallet: string, amount: number): Promise<void> {
+  @Locked((wallet: number) => `wallet:${wallet}`)
+  async deposit(wallet: number, amount: number): Promise<void> {
     const balance = await this.balances.read(wallet);
     await this.balances.write(wallet, balance + amount);
   }

@@ -1,4 +1,4 @@
 /** Writes the export of an account. */
 export abstract class ExportWriter {
-  abstract write(account: string): Promise<void>;
+  abstract write(account: number): Promise<void>;
 }

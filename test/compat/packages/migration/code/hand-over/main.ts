@@ -13,7 +13,7 @@ import { ExportsService as VerrouExports } from './verrou/exports.service.js';
 /** The part of an application that hands a lock from a request to a job. */
 interface Exports<Job> {
   /** Adds a job, unless an export of this account is in progress. */
-  start(account: string): Promise<void>;
+  start(account: number): Promise<void>;
   process(job: Job): Promise<void>;
 }
 
@@ -52,10 +52,10 @@ async function handOver<Locks, Job>(
     },
   });
 
-  await web.start('acme');
-  await web.start('acme');
+  await web.start(7);
+  await web.start(7);
   // With verrou, the first worker fails, because the second one has released its lock.
   const [{ status }] = await Promise.allSettled([worker.process(queue.getFirstJob())]);
-  await web.start('acme');
+  await web.start(7);
   return { status, writers, jobsDuringExport, jobsAfterExport: queue.length };
 }

@@ -4,7 +4,7 @@ import { ExportWriter } from '../export-writer.js';
 import { ExportsQueue } from '../exports.queue.js';
 
 interface ExportJob {
-  readonly account: string;
+  readonly account: number;
   readonly handle: string;
 }
 
@@ -16,7 +16,7 @@ export class ExportsService {
     private readonly writer: ExportWriter,
   ) {}
 
-  async start(account: string): Promise<void> {
+  async start(account: number): Promise<void> {
     const result = await this.locks.reserve(`export:${account}`, { ttlMs: 3_600_000 });
     if (result.reserved) {
       await this.queue.add({ account, handle: result.reservation.handle });

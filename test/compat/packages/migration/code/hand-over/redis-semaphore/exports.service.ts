@@ -5,7 +5,7 @@ import { ExportWriter } from '../export-writer.js';
 import { ExportsQueue } from '../exports.queue.js';
 
 interface ExportJob {
-  readonly account: string;
+  readonly account: number;
   readonly identifier: string;
 }
 
@@ -17,7 +17,7 @@ export class ExportsService {
     private readonly writer: ExportWriter,
   ) {}
 
-  async start(account: string): Promise<void> {
+  async start(account: number): Promise<void> {
     const options = { lockTimeout: 3_600_000, refreshInterval: 0, acquireAttemptsLimit: 1 };
     const mutex = new Mutex(this.redis, `export:${account}`, options);
     if (await mutex.tryAcquire()) {

@@ -5,7 +5,7 @@ import { ExportWriter } from '../export-writer.js';
 import { ExportsQueue } from '../exports.queue.js';
 
 interface ExportJob {
-  readonly account: string;
+  readonly account: number;
   readonly lock: SerializedLock;
 }
 
@@ -17,7 +17,7 @@ export class ExportsService {
     private readonly writer: ExportWriter,
   ) {}
 
-  async start(account: string): Promise<void> {
+  async start(account: number): Promise<void> {
     const lock = this.verrou.createLock(`export:${account}`, '1h');
     if (await lock.acquireImmediately()) {
       await this.queue.add({ account, lock: lock.serialize() });

@@ -7,7 +7,7 @@ export class WalletsService {
   constructor(private readonly balances: BalancesRepository) {}
 
   @MurLock(5_000, 'wallet')
-  async deposit(wallet: string, amount: number): Promise<void> {
+  async deposit(wallet: number, amount: number): Promise<void> {
     const balance = await this.balances.read(wallet);
     await this.balances.write(wallet, balance + amount);
   }

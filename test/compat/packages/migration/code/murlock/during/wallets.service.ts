@@ -7,9 +7,9 @@ import { BalancesRepository } from '../../balances.repository.js';
 export class WalletsService {
   constructor(private readonly balances: BalancesRepository) {}
 
-  @Locked((wallet: string) => `wallet:${wallet}`)
+  @Locked((wallet: number) => `wallet:${wallet}`)
   @MurLock(5_000, 'wallet')
-  async deposit(wallet: string, amount: number): Promise<void> {
+  async deposit(wallet: number, amount: number): Promise<void> {
     const balance = await this.balances.read(wallet);
     await this.balances.write(wallet, balance + amount);
   }

@@ -10,7 +10,7 @@ export class WalletsService {
     private readonly balances: BalancesRepository,
   ) {}
 
-  async deposit(wallet: string, amount: number): Promise<void> {
+  async deposit(wallet: number, amount: number): Promise<void> {
     const mutex = new Mutex(this.redis, `wallet:${wallet}`);
     await mutex.acquire();
     try {

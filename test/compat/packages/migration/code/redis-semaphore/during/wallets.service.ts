@@ -11,8 +11,8 @@ export class WalletsService {
     private readonly balances: BalancesRepository,
   ) {}
 
-  @Locked((wallet: string) => `wallet:${wallet}`)
-  async deposit(wallet: string, amount: number): Promise<void> {
+  @Locked((wallet: number) => `wallet:${wallet}`)
+  async deposit(wallet: number, amount: number): Promise<void> {
     const mutex = new Mutex(this.redis, `wallet:${wallet}`);
     await mutex.acquire();
     try {

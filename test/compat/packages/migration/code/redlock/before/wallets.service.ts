@@ -9,7 +9,7 @@ export class WalletsService {
     private readonly balances: BalancesRepository,
   ) {}
 
-  async deposit(wallet: string, amount: number): Promise<void> {
+  async deposit(wallet: number, amount: number): Promise<void> {
     await this.redlock.using([`wallet:${wallet}`], 5_000, async () => {
       const balance = await this.balances.read(wallet);
       await this.balances.write(wallet, balance + amount);

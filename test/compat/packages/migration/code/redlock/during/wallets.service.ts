@@ -11,7 +11,7 @@ export class WalletsService {
     private readonly balances: BalancesRepository,
   ) {}
 
-  async deposit(wallet: string, amount: number): Promise<void> {
+  async deposit(wallet: number, amount: number): Promise<void> {
     await this.locks.run(`wallet:${wallet}`, () =>
       this.redlock.using([`wallet:${wallet}`], 5_000, async () => {
         const balance = await this.balances.read(wallet);

@@ -10,8 +10,8 @@ export class WalletsService {
     private readonly balances: BalancesRepository,
   ) {}
 
-  @Locked((wallet: string) => `wallet:${wallet}`)
-  async deposit(wallet: string, amount: number): Promise<void> {
+  @Locked((wallet: number) => `wallet:${wallet}`)
+  async deposit(wallet: number, amount: number): Promise<void> {
     await this.verrou.createLock(`wallet:${wallet}`).run(async () => {
       const balance = await this.balances.read(wallet);
       await this.balances.write(wallet, balance + amount);

@@ -1,8 +1,0 @@
-import 'reflect-metadata';
-import { NestFactory } from '@nestjs/core';
-import { AppModule } from './app.module.js';
-
-/** Starts one replica. Run it several times. */
-const app = await NestFactory.createApplicationContext(AppModule, { logger: ['error', 'warn'] });
-app.enableShutdownHooks();
-console.log('ready: ticks every ten seconds');

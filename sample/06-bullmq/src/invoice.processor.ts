@@ -1,0 +1,34 @@
+import { Processor, WorkerHost } from '@nestjs/bullmq';
+import type { BeforeApplicationShutdown } from '@nestjs/common';
+import { DelayedError, type Job } from 'bullmq';
+import { LockNotAcquiredError } from 'nestjs-locked';
+import { InvoicesService } from './invoices.service.js';
+
+export interface InvoiceJob {
+  readonly customerId: number;
+}
+
+/** Runs one job of each customer at a time, over all workers. Jobs of different customers run concurrently. */
+@Processor('invoices', { concurrency: 4 })
+export class InvoiceProcessor extends WorkerHost implements BeforeApplicationShutdown {
+  constructor(private readonly invoices: InvoicesService) {
+    super();
+  }
+
+  async process(job: Job<InvoiceJob>, token?: string): Promise<number> {
+    try {
+      return await this.invoices.write(job.data.customerId);
+    } catch (error) {
+      if (!(error instanceof LockNotAcquiredError)) throw error;
+      // A job that waits for its lock would block this worker for other jobs, so it goes back to the queue for a
+      // moment.
+      await job.moveToDelayed(Date.now() + 50, token);
+      throw new DelayedError();
+    }
+  }
+
+  /** Nest would stop the worker only after InvoicesService has closed its connection, and the last jobs would fail. */
+  beforeApplicationShutdown(): Promise<void> {
+    return this.worker.close();
+  }
+}
