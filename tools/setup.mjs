@@ -91,7 +91,7 @@ async function installNpmPackages() {
   return true;
 }
 
-/** Returns a text such as "120 of 700 packages". It leaves out optional packages, most of which are for other systems. */
+/** Returns a text such as "120 of 700 packages". It leaves out optional ones, which may be for other systems. */
 function countInstalledPackages({ packages }) {
   const folders = Object.keys(packages).filter((folder) => folder !== '' && !packages[folder].optional);
   const installed = folders.filter((folder) => existsSync(join(ROOT, folder, 'package.json')));

@@ -80,8 +80,14 @@ function pageOf(path) {
     .toSorted();
   // A sample is read as a whole. Other folders are too large for one page, and would slow down the build.
   const names = parts.map((part) => `- \`${relative(file, part)}\``);
-  if (!path.startsWith('sample/')) return `# ${path}\n\n${names.join('\n')}`;
-  return [`# ${path}`, ...parts.map((part) => `## ${relative(file, part)}\n\n${blockOf(part)}`)].join('\n\n');
+  if (!/^sample\/[^/]+$/.test(path)) return `# ${path}\n\n${names.join('\n')}`;
+  const readme = join(file, 'README.md');
+  const sources = parts.filter((part) => part !== readme);
+  // This page is one folder higher than the README, and shows the files to which that links.
+  const introduction = readFileSync(readme, 'utf8')
+    .replaceAll(/\[([^\]]+)\]\((?!\.\.\/|\w+:)[^)]+\)/g, '`$1`')
+    .replaceAll('](../../', '](../');
+  return [introduction, ...sources.map((part) => `## ${relative(file, part)}\n\n${blockOf(part)}`)].join('\n\n');
 }
 
 function blockOf(file) {

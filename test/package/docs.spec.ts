@@ -14,7 +14,7 @@ const names = readdirSync(join(ROOT, 'docs'), { recursive: true, encoding: 'utf8
 const pages = names
   .filter((name) => name.endsWith('.md') && !name.includes('node_modules'))
   .map((name) => `docs/${name.replaceAll('\\', '/')}`);
-const samples = readdirSync(join(ROOT, 'sample'));
+const samples = readdirSync(join(ROOT, 'sample')).filter((name) => /^\d/.test(name));
 const samplePages = samples.map((name) => `sample/${name}/README.md`);
 
 const read = (path: string): string => readFileSync(join(ROOT, path), 'utf8');
@@ -92,8 +92,8 @@ describe('README', () => {
 
   it('names only commands that exist', () => {
     const blocks = Array.from(readme.matchAll(/^```sh\n([\s\S]*?)^```$/gm), ([, block]) => block!.trim().split('\n'));
-    // quick-start.spec.ts runs the lines with curl and those that start a replica.
-    const commands = blocks.flat().filter((command) => !/^(curl |PORT=)/.test(command));
+    // quick-start.spec.ts runs the lines with curl.
+    const commands = blocks.flat().filter((command) => !command.startsWith('curl '));
     const names = commands.map((command) => /^npm (?:run )?([\w:]+)/.exec(command)?.[1] ?? command);
     expect(names).toEqual(expect.arrayContaining(['install', 'start', 'test']));
     for (const name of names) expect(['install', ...Object.keys(readPackageJson().scripts)]).toContain(name);

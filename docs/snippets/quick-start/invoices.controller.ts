@@ -1,6 +1,6 @@
 import { setTimeout } from 'node:timers/promises';
-import { Controller, Param, ParseIntPipe, Post, UseInterceptors } from '@nestjs/common';
-import type { ExecutionContext } from '@nestjs/common';
+import { ConflictException, Controller, Param, ParseIntPipe, Post } from '@nestjs/common';
+import { type ExecutionContext, UseInterceptors } from '@nestjs/common';
 import { Locked, LockInterceptor, LockService } from 'nestjs-locked';
 
 // An interceptor runs before the pipes, so its key function must parse the ID itself.
@@ -11,7 +11,7 @@ const getInvoiceKey = (context: ExecutionContext) =>
 export class InvoicesController {
   constructor(private readonly locks: LockService) {}
 
-  // Skip when busy: the call returns undefined instead of waiting.
+  // Skip when busy: the call returns undefined instead of waiting, so the response is empty.
   @Post(':id/refresh')
   @Locked((id: number) => `invoice:${id}`, { onBusy: 'skip' })
   async refresh(@Param('id', ParseIntPipe) id: number): Promise<string | undefined> {
@@ -28,7 +28,7 @@ export class InvoicesController {
   @Post(':id/print')
   async print(@Param('id', ParseIntPipe) id: number) {
     const lock = await this.locks.tryAcquire(`invoice:${id}`);
-    if (lock === null) return 'Busy';
+    if (lock === null) throw new ConflictException('The invoice is busy');
     try {
       return await setTimeout(2000, `Printed ${id}`);
     } finally {

@@ -4,6 +4,9 @@ import { Locked } from 'nestjs-locked';
 import { PaymentProviderService } from './payment-provider.service.js';
 import { type Payment, PaymentsRepository } from './payments.repository.js';
 
+/** Stands for the price that is stored with the booking. */
+const PRICE = 50;
+
 @Injectable()
 export class PaymentsService {
   constructor(
@@ -13,12 +16,12 @@ export class PaymentsService {
 
   /** Charges a booking unless it is paid, and returns its payment. */
   @Locked((bookingId: number) => `booking:${bookingId}`)
-  async pay(bookingId: number, amount: number): Promise<Payment> {
+  async pay(bookingId: number): Promise<Payment> {
     // The payment is stored before the charge. After a crash, the next request finds it and repeats the charge with the
     // same idempotency key, which the provider recognizes.
     const payment =
       (await this.payments.find(bookingId)) ??
-      (await this.payments.save({ bookingId, amount, idempotencyKey: randomUUID() }));
+      (await this.payments.save({ bookingId, amount: PRICE, idempotencyKey: randomUUID() }));
     if (payment.chargeId !== undefined) return payment;
 
     const chargeId = await this.provider.charge(payment.amount, payment.idempotencyKey);

@@ -1,3 +1,4 @@
+import { BadRequestException } from '@nestjs/common';
 import { Args, Int, Mutation, Parent, Query, ResolveField, Resolver } from '@nestjs/graphql';
 import { Locked } from 'nestjs-locked';
 import { Auction, AuctionsRepository } from './auctions.repository.js';
@@ -5,6 +6,7 @@ import { ExpertService } from './expert.service.js';
 
 @Resolver(() => Auction)
 export class AuctionsResolver {
+  /** Stands for a cache. With several replicas, they must share it, as they share the locks. */
   private readonly estimates = new Map<number, number>();
 
   constructor(
@@ -24,6 +26,7 @@ export class AuctionsResolver {
     @Args('id', { type: () => Int }) id: number,
     @Args('more', { type: () => Int }) more: number,
   ): Promise<Auction> {
+    if (more <= 0) throw new BadRequestException('A bid must raise the price');
     const { price, bids } = await this.auctions.read(id);
     const raised = new Auction(id, price + more, bids + 1);
     await this.auctions.write(raised);

@@ -9,9 +9,12 @@ const count = () => lastValueFrom(client.send<number>('count', { itemId: 7 }));
 const deliver = () => lastValueFrom(client.emit('delivered', { itemId: 7 }));
 const sell = () => lastValueFrom(client.send<boolean>('sell', { itemId: 7, pieces: 1 }));
 
-await Promise.all(Array.from({ length: 3 }, deliver));
-// An event has no response, so the client asks until the deliveries are in stock.
-while ((await count()) < 3) await setTimeout(50);
+for (let delivery = 1; delivery <= 3; delivery += 1) {
+  const before = await count();
+  await deliver();
+  // An event has no response, so the client asks until the piece is in stock.
+  for (let attempt = 1; attempt <= 200 && (await count()) === before; attempt += 1) await setTimeout(50);
+}
 
 const results = await Promise.all(Array.from({ length: 5 }, sell));
 console.log(`Sold: ${results.filter(Boolean).length} of 5. Left in stock: ${await count()}.`);

@@ -1,5 +1,5 @@
 import { Controller, ParseIntPipe } from '@nestjs/common';
-import { EventPattern, MessagePattern, Payload } from '@nestjs/microservices';
+import { EventPattern, MessagePattern, Payload, RpcException } from '@nestjs/microservices';
 import { Locked } from 'nestjs-locked';
 import { StockRepository } from './stock.repository.js';
 
@@ -14,15 +14,19 @@ export class StockController {
   @MessagePattern('sell')
   @Locked(getStockKey)
   async sell(@Payload('itemId', ParseIntPipe) itemId: number, @Payload('pieces', ParseIntPipe) pieces: number) {
+    if (pieces <= 0) throw new RpcException('pieces must be positive');
     const available = await this.stock.read(itemId);
     if (available < pieces) return false;
     await this.stock.write(itemId, available - pieces);
     return true;
   }
 
-  /** Adds one piece to the stock. */
+  /**
+   * Adds one piece to the stock. Nobody sends an event again if its handler fails, so this one waits without a limit.
+   * To survive a crash or an outage of the backend as well, use a broker that delivers events again.
+   */
   @EventPattern('delivered')
-  @Locked(getStockKey)
+  @Locked(getStockKey, { waitMs: Infinity })
   async deliver(@Payload('itemId', ParseIntPipe) itemId: number) {
     await this.stock.write(itemId, (await this.stock.read(itemId)) + 1);
   }

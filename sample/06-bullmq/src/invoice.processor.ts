@@ -1,7 +1,7 @@
 import { Processor, WorkerHost } from '@nestjs/bullmq';
 import type { BeforeApplicationShutdown } from '@nestjs/common';
 import { DelayedError, type Job } from 'bullmq';
-import { LockNotAcquiredError } from 'nestjs-locked';
+import { LockBackendError, LockNotAcquiredError } from 'nestjs-locked';
 import { InvoicesService } from './invoices.service.js';
 
 export interface InvoiceJob {
@@ -17,11 +17,10 @@ export class InvoiceProcessor extends WorkerHost implements BeforeApplicationShu
 
   async process(job: Job<InvoiceJob>, token?: string): Promise<number> {
     try {
-      return await this.invoices.write(job.data.customerId);
+      return await this.invoices.write(job.data.customerId, String(job.id));
     } catch (error) {
-      if (!(error instanceof LockNotAcquiredError)) throw error;
-      // A job that waits for its lock would block this worker for other jobs, so it goes back to the queue for a
-      // moment.
+      if (!(error instanceof LockNotAcquiredError || error instanceof LockBackendError)) throw error;
+      // A job that waits for its lock would block this worker, so it goes back to the queue for a moment.
       await job.moveToDelayed(Date.now() + 50, token);
       throw new DelayedError();
     }

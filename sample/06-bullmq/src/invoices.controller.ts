@@ -13,7 +13,7 @@ export class InvoicesController {
 
   @Post()
   async create(@Param('id', ParseIntPipe) customerId: number) {
-    const job = await this.queue.add('invoice', { customerId });
-    return { invoice: await job.waitUntilFinished(this.listener.queueEvents) };
+    const job = await this.queue.add('invoice', { customerId }, { removeOnComplete: 1000 });
+    return { invoice: await job.waitUntilFinished(this.listener.queueEvents, 30_000) };
   }
 }

@@ -3,17 +3,20 @@ import { Redis } from 'ioredis';
 import { Locked } from 'nestjs-locked';
 import { REDIS_URL } from './redis-url.js';
 
-/** Writes the invoices of a customer, with numbers that have no gaps and no duplicates. */
+/** Numbers the invoices of each customer consecutively. */
 @Injectable()
 export class InvoicesService implements OnApplicationShutdown {
   private readonly redis = new Redis(REDIS_URL);
 
-  /** Resolves to the number of the new invoice. */
+  /** Resolves to the number of the invoice. BullMQ may run a job again after a crash, which gets the same number. */
   @Locked((customerId: number) => `invoices:${customerId}`, { waitMs: 0 })
-  async write(customerId: number): Promise<number> {
-    const number = Number(await this.redis.get(`invoices:${customerId}:last`)) + 1;
-    await this.redis.hset(`invoices:${customerId}`, number, `Invoice ${number} to customer ${customerId}`);
-    await this.redis.set(`invoices:${customerId}:last`, number);
+  async write(customerId: number, jobId: string): Promise<number> {
+    const invoices = `invoices:${customerId}`;
+    const knownNumber = await this.redis.hget(invoices, jobId);
+    if (knownNumber !== null) return Number(knownNumber);
+
+    const number = (await this.redis.hlen(invoices)) + 1;
+    await this.redis.hset(invoices, jobId, number);
     return number;
   }
 

@@ -15,7 +15,8 @@ export class CountersService {
       const value = (existsSync(file) ? Number(await readFile(file, 'utf8')) : 0) + 1;
       // Stands for slow work between the read and the write.
       await setTimeout(500);
-      // Throws if the lock was lost meanwhile, for example because the session with ZooKeeper has expired.
+      // Throws if the lock was lost meanwhile, for example because the session with ZooKeeper has expired. It can
+      // still be lost after this line. To rule that out, the storage must check lock.fencingToken.
       lock.assertHeld();
       await writeFile(file, String(value));
       return value;

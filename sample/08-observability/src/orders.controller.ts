@@ -9,12 +9,13 @@ export class OrdersController {
     private readonly eventCounter: LockEventCounter,
   ) {}
 
-  /** `ms` sets how long the shipment takes. */
+  /** `ms` sets how long the shipment takes, for experiments with the metrics. */
   @Post(':id/shipment')
   ship(@Param('id', ParseIntPipe) id: number, @Query('ms', new DefaultValuePipe(500), ParseIntPipe) ms: number) {
-    return this.orders.ship(id, ms);
+    return this.orders.ship(id, Math.min(ms, 120_000));
   }
 
+  /** Returns how often each lock event has happened, for comparison with the metrics. */
   @Get('tally')
   getEventCounts() {
     return this.eventCounter.counts;

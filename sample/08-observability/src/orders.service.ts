@@ -5,7 +5,7 @@ import { Locked } from 'nestjs-locked';
 
 @Injectable()
 export class OrdersService {
-  /** Takes longer than `waitMs`, so that concurrent requests for the same order get 423. */
+  /** If it takes longer than `waitMs`, concurrent requests for the same order get 423. */
   @Locked((id: number) => `order:${id}`, { waitMs: 100 })
   async ship(id: number, ms: number): Promise<{ shipped: number }> {
     // A child of the span `lock.hold OrdersService.ship`.

@@ -69,12 +69,22 @@ describe.each(PROJECTS)('README in a new project of $name', ({ cli, options }) =
     it('runs the two requests of the curl command one after the other', () => expectCurlToTakeTurns('Quick start'));
   });
 
+  // Any cron job keeps the generated test of Nest 10 alive, which closes no application. So this is first.
+  describe('with Redis', () => {
+    beforeAll(() => {
+      terminals.useServer('REDIS_URL', 'redis://localhost:6379', redis.url);
+      follow('Locking across replicas');
+    });
+
+    it.each(['test', 'test:e2e'])('passes the generated tests of "npm run %s"', async (script) => {
+      expect(await terminals.run(`npm run ${script} 2>&1`)).toContain('1 passed');
+    });
+  });
+
   describe('with two replicas on Redis', () => {
     beforeAll(async () => {
-      terminals.useServer('REDIS_URL', 'redis://localhost:6379', redis.url);
-      for (const heading of ['Locking across replicas', 'Skipping, LockService and LockInterceptor', 'Cron jobs']) {
-        follow(heading);
-      }
+      follow('Skipping, LockService and LockInterceptor');
+      follow('Cron jobs');
       // README says this in words.
       const lines = [
         "+import { ScheduleModule } from '@nestjs/schedule';",
@@ -109,9 +119,9 @@ describe.each(PROJECTS)('README in a new project of $name', ({ cli, options }) =
 
     it.each([
       ['onBusy', '/invoices/07/refresh', '', 'Refreshed 7'],
-      ['tryAcquire', '/invoices/07/print', 'Busy', 'Printed 7'],
+      ['tryAcquire', '/invoices/07/print', expect.stringContaining('The invoice is busy'), 'Printed 7'],
     ])('skips a busy key with %s, and otherwise runs and releases', async (_, path, skipped, done) => {
-      expect(await locks.run('invoice:7', async () => (await post(0, path)).text())).toBe(skipped);
+      expect(await locks.run('invoice:7', async () => (await post(0, path)).text())).toEqual(skipped);
       for (const replica of [0, 1]) expect(await (await post(replica, path)).text()).toBe(done);
     });
 
@@ -120,10 +130,6 @@ describe.each(PROJECTS)('README in a new project of $name', ({ cli, options }) =
       const before = getTicks().length;
       await until('two more ticks have run', () => getTicks().length >= before + 2);
       expect(getTicks()).toEqual([...new Set(getTicks())]);
-    });
-
-    it.each(['test', 'test:e2e'])('passes the generated tests of "npm run %s"', async (script) => {
-      expect(await terminals.run(`npm run ${script} 2>&1`)).toContain('1 passed');
     });
   });
 

@@ -10,6 +10,7 @@ import { startZooKeeperServer } from '../../support/servers/zookeeper-server.js'
 import { until } from '../../support/time/until.js';
 import { Terminals } from './terminals.js';
 
+const SAMPLES = readdirSync(join(ROOT, 'sample')).filter((name) => /^\d/.test(name));
 /** What a sample leaves in its folder if it is run in the repository. */
 const GENERATED = /^(node_modules|dist|package-lock\.json|counter-.*)$/;
 
@@ -29,7 +30,7 @@ afterEach(async () => {
   installation.remove();
 });
 
-it.each(readdirSync(join(ROOT, 'sample')))('sample %s does what its README says', async (name) => {
+it.each(SAMPLES)('sample %s does what its README says', async (name) => {
   cpSync(join(ROOT, 'sample', name), terminals.folder, {
     recursive: true,
     filter: (path) => !GENERATED.test(basename(path)),

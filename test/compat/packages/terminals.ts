@@ -1,16 +1,23 @@
-import { type ChildProcess, exec, spawn } from 'node:child_process';
-import { once } from 'node:events';
+import { exec, spawn } from 'node:child_process';
 import { createInterface } from 'node:readline';
 import { promisify } from 'node:util';
 import { COMMAND_TIMEOUT_MS } from '../../support/processes/command-timeout.js';
+import { ProcessReaper } from '../../support/processes/process-reaper.js';
 import { findFreePort } from '../../support/servers/free-port.js';
 import { NonRetryableError, until } from '../../support/time/until.js';
+
+interface Application {
+  /** The negative ID of its process group, which `process.kill` takes. */
+  readonly group: number;
+  readonly reaper: ProcessReaper;
+  hasEnded: boolean;
+}
 
 /** The terminals of a reader who types the commands of a README. The ports of the README are replaced by free ones. */
 export class Terminals {
   /** Lines that the applications have printed. */
   readonly lines: string[] = [];
-  private readonly applications: { readonly child: ChildProcess; readonly closed: Promise<unknown> }[] = [];
+  private readonly applications: Application[] = [];
   private readonly addresses = new Map<string, string>();
   private readonly env: NodeJS.ProcessEnv;
 
@@ -46,27 +53,31 @@ export class Terminals {
     // A process group stands for the terminal, because npm and the Nest CLI run the application as a grandchild.
     const options = { cwd: this.folder, env: this.env, shell: true, detached: true };
     const child = spawn(this.replaceAddresses(command), { ...options, stdio: ['ignore', 'pipe', 'pipe'] });
-    this.applications.push({ child, closed: once(child, 'close') });
+    const group = -child.pid!;
+    const application = { group, reaper: new ProcessReaper(group), hasEnded: false };
+    this.applications.push(application);
+    // This event waits for all processes that write to the terminal.
+    child.on('close', () => {
+      application.hasEnded = true;
+      application.reaper.forgetProcess();
+    });
     const start = this.lines.length;
     for (const output of [child.stdout, child.stderr]) {
       createInterface(output).on('line', (line) => this.lines.push(line));
     }
     await until(`"${command}" is ready`, () => {
       const lines = this.lines.slice(start);
-      if (child.exitCode !== null) throw new NonRetryableError(`"${command}" ended:\n${lines.join('\n')}`);
+      if (application.hasEnded) throw new NonRetryableError(`"${command}" ended:\n${lines.join('\n')}`);
       return lines.some((line) => ready.test(line));
     });
   }
 
   /** Presses Ctrl+C in each terminal, and waits until its processes have ended. */
   async stopApplications(): Promise<void> {
-    const stopping = this.applications.splice(0).map(async ({ child, closed }) => {
-      if (child.exitCode !== null) return;
-      process.kill(-child.pid!, 'SIGINT');
-      await until('the application has ended after Ctrl+C', () => closed.then(() => true)).catch((error: unknown) => {
-        process.kill(-child.pid!, 'SIGKILL');
-        throw error;
-      });
+    const stopping = this.applications.splice(0).map(async (application) => {
+      if (!application.hasEnded) process.kill(application.group, 'SIGINT');
+      await until('the application has ended after Ctrl+C', () => application.hasEnded);
+      await application.reaper.stop();
     });
     await Promise.all(stopping);
   }

@@ -39,7 +39,7 @@ async function catchBug(bug: PlantedBug): Promise<readonly string[]> {
       for (const oracle of noticedBy) sooner.add(oracle);
     }
     throw new Error(
-      `${caughtBy} did not notice the bug in ${MOST_SEEDS} seeds. Set firstSeed to the seed that this prints: ${SEARCH}`,
+      `${caughtBy} did not notice the bug in ${MOST_SEEDS} seeds. Search for a new firstSeed with: ${SEARCH}`,
     );
   } finally {
     remove?.();

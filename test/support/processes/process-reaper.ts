@@ -11,8 +11,9 @@ import { CLOSE_INHERITED } from '../servers/close-inherited.js';
 export class ProcessReaper {
   private readonly shell: ChildProcess;
 
+  /** @param pid The ID of a process, or the negative ID of a process group. */
   constructor(pid: number, folder = '') {
-    const script = `${CLOSE_INHERITED} read -r _ || kill -9 "$1"; read -r _ || /bin/rm -rf "$2"`;
+    const script = `${CLOSE_INHERITED} read -r _ || kill -9 -- "$1"; read -r _ || /bin/rm -rf "$2"`;
     // The reaper has a session of its own, because Ctrl+C must not end it first.
     this.shell = spawn(requireProgram('bash'), ['-c', script, 'process-reaper', String(pid), folder], {
       stdio: ['pipe', 'ignore', 'ignore'],

@@ -24,7 +24,9 @@ export async function resolve(specifier, context, next) {
     const source = new URL(specifier.replace(/\.js$/, '.ts'), context.parentURL);
     if (existsSync(source)) return { url: source.href, format: 'module', shortCircuit: true };
   }
-  return next(specifier, context);
+  // A sample may have installed packages of its own, but it must use the same Nest as lib.
+  const isInSample = /\/sample\/[^/]+\/src\//.test(context.parentURL ?? '');
+  return next(specifier, isInSample ? { ...context, parentURL: import.meta.url } : context);
 }
 
 export async function load(url, context, next) {

@@ -1,5 +1,4 @@
-// Runs the TypeORM service of README, with the module to which README links. The cron job of README runs in
-// test/e2e/documentation/task-scheduling.spec.ts.
+// Runs the TypeORM service and the module of docs/transactions.md.
 import { afterAll, beforeAll, expect, it } from '@jest/globals';
 import { AppModule } from '../../../docs/snippets/orms/typeorm/app.module.js';
 import { WalletsService } from '../../../docs/snippets/orms/typeorm/wallets.service.js';
