@@ -1,3 +1,4 @@
+// oxlint-disable-next-line import/no-unassigned-import -- It sets up OpenTelemetry before any other code runs.
 import './telemetry.js';
 import { NestFactory } from '@nestjs/core';
 import { AppModule } from './app.module.js';
