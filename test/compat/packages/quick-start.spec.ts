@@ -69,7 +69,8 @@ describe.each(PROJECTS)('README in a new project of $name', ({ cli, options }) =
     it('runs the two requests of the curl command one after the other', () => expectCurlToTakeTurns('Quick start'));
   });
 
-  // Any cron job keeps the generated test of Nest 10 alive, which closes no application. So this is first.
+  // This comes before the cron job. The generated test of Nest 10 does not close its application, so it never ends in
+  // a project with any cron job.
   describe('with Redis', () => {
     beforeAll(() => {
       terminals.useServer('REDIS_URL', 'redis://localhost:6379', redis.url);
