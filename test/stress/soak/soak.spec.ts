@@ -13,6 +13,8 @@ const SAMPLES = 20;
 const SAMPLE_INTERVAL_MS = 30_000;
 /** The lock of a tick is held for about six minutes, so only the last three minutes show a steady state. */
 const STEADY_SAMPLES = 6;
+/** The package cron prints this if a tick passes while it computes the time of that tick, as on a busy machine. */
+const LATE_TICK = /^\[Cron\] Missed execution deadline /;
 const KINDS = [
   ...['lock', 'timeout', 'abort', 'reservation', 'leader', 'transaction', 'schedule'],
   ...['cron', 'interval', 'run-time job', 'leading'],
@@ -54,7 +56,8 @@ it.concurrent.each(['redis', 'postgres'] as const)(
       await until('the replicas have started', () => replicas.every(({ lines }) => lines.includes('ready')));
       for (let number = 1; number <= SAMPLES; number++) {
         await sleep(SAMPLE_INTERVAL_MS);
-        expect(replicas.map(({ lines }) => lines)).toEqual([['ready'], ['ready']]);
+        const outputs = replicas.map(({ lines }) => lines.filter((line) => !LATE_TICK.test(line)));
+        expect(outputs).toEqual([['ready'], ['ready']]);
         const samples = (await Promise.all(replicas.map((replica) => replica.request('sample')))) as Sample[];
         expect(samples.flatMap(({ errors }) => errors)).toEqual([]);
         expect(KINDS.filter((each) => !samples.some(({ done }) => each in done))).toEqual([]);
