@@ -150,6 +150,11 @@ describe('the published package', () => {
     });
     afterAll(() => installed.remove());
 
+    // test/compat/packages/cli.spec.ts runs the command with each backend.
+    it('has a command that starts', () => {
+      expect(installed.run('node_modules/.bin/nestjs-locked', '--help')).toContain('release');
+    });
+
     testInstalledPackage(installed, {
       compiler: join(ROOT, 'node_modules/typescript/bin/tsc'),
       modules: [{ module: 'NodeNext' }],

@@ -2,39 +2,35 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from '@jest/globals';
 import { ROOT } from '../../support/repository/source.js';
-import { type MariaDbServer, startMariaDb } from '../../support/servers/mariadb-server.js';
 import { type MongoDbServer, startMongoDb } from '../../support/servers/mongodb-server.js';
 import { type PostgresServer, startPostgres } from '../../support/servers/postgres-server.js';
 import { type RedisServer, startRedisServer } from '../../support/servers/redis-server.js';
 import {
   createMongoDbWallets,
-  createMySqlWallets,
   createPostgresWallets,
   expectOrmSuitePasses,
   ORM_SUITES_FOLDER,
 } from '../../support/suites/orm-suites.js';
 
-// These ORMs are development dependencies. test/compat/packages/orms runs the same suite with all ORMs and versions.
+// These ORMs are development dependencies. test/compat/packages/orms runs the same suites with all ORMs and versions,
+// also on MariaDB and MySQL.
 
 let postgres: PostgresServer;
-let mariaDb: MariaDbServer;
 let mongoDb: MongoDbServer;
 let redis: RedisServer;
 
 beforeAll(async () => {
   await Promise.all([
     startPostgres().then((server) => (postgres = server)),
-    startMariaDb().then((server) => (mariaDb = server)),
     startMongoDb().then((server) => (mongoDb = server)),
     startRedisServer().then((server) => (redis = server)),
   ]);
 });
 
-afterAll(() => Promise.all([postgres, mariaDb, mongoDb, redis].map((server) => server?.stop())));
+afterAll(() => Promise.all([postgres, mongoDb, redis].map((server) => server?.stop())));
 
 it.each([
   ['TypeORM on PostgreSQL', 'typeorm', 'direct', () => createPostgresWallets(postgres)],
-  ['TypeORM on MariaDB', 'typeorm', 'direct', () => createMySqlWallets(mariaDb)],
   ['typeorm-transactional', 'typeorm-transactional', 'CLS_HOOKED', () => createPostgresWallets(postgres)],
   ['Drizzle and @nestjs-cls/transactional', 'drizzle', 'host', () => createPostgresWallets(postgres)],
   ['Mongoose', 'mongoose', 'direct', () => createMongoDbWallets(mongoDb)],
@@ -45,7 +41,6 @@ it.each([
 
 it.each([
   ['TypeORM on PostgreSQL', 'typeorm', () => createPostgresWallets(postgres)],
-  ['TypeORM on MariaDB', 'typeorm', () => createMySqlWallets(mariaDb)],
   ['Drizzle', 'drizzle', () => createPostgresWallets(postgres)],
   ['Mongoose', 'mongoose', () => createMongoDbWallets(mongoDb)],
 ])("with %s, code behaves as in the ORM's own transaction, or is refused", async (_name, orm, createDatabase) => {

@@ -4,17 +4,14 @@ import TestSequencer from '@jest/test-sequencer';
 
 /** The test files that take longest in their phase. */
 const LONGEST = [
-  'integration/postgres/run-migrations-recipe',
   'integration/zookeeper/conformance',
   'integration/postgres/conformance',
   'integration/redis/conformance',
-  'package/cli',
   'package/tarball',
   'integration/dashboard/page',
   'simulation/reservations',
   'simulation/jobs/year',
   'simulation/planted/planted-bugs',
-  'simulation/conformance/broken-under-load',
   'integration/transactions/joining',
   'integration/deployments',
   'fault-injection/cas/closing',
@@ -24,7 +21,6 @@ const LONGEST = [
   'fault-injection/redis/closing',
   'integration/mysql/mysql-store',
   'integration/mongodb/mongodb-store',
-  'integration/redis-topologies/cluster-conformance',
   'compat/servers/nestjs-locks/servers',
   'compat/packages/orms/adapters',
   'compat/packages/quick-start',

@@ -3,7 +3,6 @@ export const SLOW_SPECS = [
   'integration/postgres/conformance.spec.ts',
   'integration/postgres/postgres-schema.spec.ts',
   'integration/postgres/postgres-store.spec.ts',
-  'integration/postgres/run-migrations-recipe.spec.ts',
   'integration/redis/graceful-shutdown.spec.ts',
   'integration/redis/standalone-script-recipe.spec.ts',
   'integration/zookeeper/conformance.spec.ts',

@@ -5,11 +5,11 @@ import { NestFactory } from '@nestjs/core';
 import { LockManager, LockModule, LockService } from 'nestjs-locked';
 import { PostgresBackend } from 'nestjs-locked/postgres';
 import { Client } from 'pg';
-import { TestProcess } from '../../support/processes/test-process.js';
-import { ROOT } from '../../support/repository/source.js';
-import { findFreePort } from '../../support/servers/free-port.js';
-import { type PostgresServer, startPostgres } from '../../support/servers/postgres-server.js';
-import { NonRetryableError, until } from '../../support/time/until.js';
+import { TestProcess } from '../../../support/processes/test-process.js';
+import { ROOT } from '../../../support/repository/source.js';
+import { findFreePort } from '../../../support/servers/free-port.js';
+import { type PostgresServer, startPostgres } from '../../../support/servers/postgres-server.js';
+import { NonRetryableError, until } from '../../../support/time/until.js';
 
 class Replica extends TestProcess {
   constructor(

@@ -9,7 +9,7 @@ import type { FullFixture } from '../../support/conformance/full-fixture.interfa
 import { createMemoryFixture } from '../../support/conformance/memory.fixture.js';
 import { collectCases } from '../../support/suites/collect-cases.js';
 import type { IdleClock } from '../../support/time/idle-clock.js';
-import { type BackendBug, createBrokenFixture } from './broken-backend.js';
+import { type BackendBug, createBrokenFixture } from '../../simulation/conformance/broken-backend.js';
 
 const OVERLOAD = 'overload refuses new callers with LockBackendError, and costs no held lock';
 const MANY_LOCKS = 'many held locks are all renewed, and free keys are granted meanwhile';
