@@ -91,7 +91,7 @@ export class MongoCollection {
       update: createUpdate(createRandomId(), change, block),
       upsert: true,
       new: true,
-      writeConcern: this.connection.majority,
+      writeConcern: this.connection.durableWriteConcern,
     });
     const { value, writtenAt, readAt, needsBlock } = document;
     const outcome = readAt === undefined ? 'applied' : needsBlock ? 'needs-block' : 'unchanged';
@@ -121,7 +121,7 @@ export class MongoCollection {
       update: this.name,
       updates,
       ordered: true,
-      writeConcern: this.connection.majority,
+      writeConcern: this.connection.durableWriteConcern,
     });
     if (failure?.code === PROPOSAL_REFUSED) return { outcome: 'needs-block', version: placeholder, current: null };
     if (failure !== undefined && failure.code !== DUPLICATE_KEY) throw toError(failure);
@@ -154,7 +154,7 @@ export class MongoCollection {
       update: createAllocation(above),
       upsert: true,
       new: true,
-      writeConcern: this.connection.majority,
+      writeConcern: this.connection.durableWriteConcern,
     });
     // Without a counter, the collection may have been dropped, and created again without its index.
     if (!lastErrorObject.updatedExisting) this.verification = undefined;
@@ -190,7 +190,7 @@ export class MongoCollection {
       }),
       nsInfo: [{ ns: `${databaseName}.${this.name}` }],
       ordered: false,
-      writeConcern: this.connection.majority,
+      writeConcern: this.connection.durableWriteConcern,
     }));
     const results = new Map(cursor.firstBatch.map((result) => [result.idx, result]));
     return writes.map((_, index) => {

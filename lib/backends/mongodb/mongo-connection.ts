@@ -29,9 +29,14 @@ export interface Database {
   readonly db: Db;
 }
 
-/** The fields with which a write reports errors, although the command itself has succeeded. */
+/** `'replicated'` is a replica set or a sharded cluster. */
+type Topology = 'standalone' | 'replicated';
+
+/** The fields which show that a write may not be durable, although the command itself has succeeded. */
 interface WriteConcernResult {
   readonly writeConcernError?: { readonly code: number; readonly errmsg: string };
+  /** A standalone server does not send it. */
+  readonly operationTime?: unknown;
 }
 
 /** One period of using a client, from the first command until the client is idle. */
@@ -51,8 +56,7 @@ interface OpenClient {
  */
 export class MongoConnection {
   readonly timeoutMs: number;
-  /** The write concern with which a write survives a restart and a failover. */
-  readonly majority: Document;
+  private readonly writeConcerns: Readonly<Record<Topology, Document>>;
   private readonly source: ClientSource;
   private readonly databaseName: string | undefined;
   private readonly timeouts = new ResponseTimeouts();
@@ -61,12 +65,17 @@ export class MongoConnection {
   private current: OpenClient | undefined;
   private lastConnectError: unknown;
   private idleTimer: NodeJS.Timeout | undefined;
+  private topology: Topology = 'replicated';
   private isClosed = false;
 
   /** @throws LockConfigError if an option is invalid. */
   constructor(options: MongoBackendOptions) {
     this.timeoutMs = Math.ceil(options.commandTimeoutMs ?? DEFAULT_COMMAND_TIMEOUT_MS);
-    this.majority = { w: 'majority', j: true, wtimeout: this.timeoutMs };
+    this.writeConcerns = {
+      replicated: { w: 'majority', j: true, wtimeout: this.timeoutMs },
+      // With `w: 'majority'`, a standalone MongoDB 8 answers before it has written its journal, despite `j`.
+      standalone: { w: 1, j: true },
+    };
     this.databaseName = options.database;
     // Two more connections are for the change stream and for listing keys. Without `waitQueueTimeoutMS`, closing the
     // client would wait for a new connection to a server that does not respond. The driver refuses a URL whose
@@ -76,6 +85,15 @@ export class MongoConnection {
       minPoolSize: 0,
       waitQueueTimeoutMS: this.timeoutMs,
     });
+  }
+
+  /** The write concern with which a write survives a restart and a failover. It is valid after `setTopology`. */
+  get durableWriteConcern(): Document {
+    return this.writeConcerns[this.topology];
+  }
+
+  setTopology(topology: Topology): void {
+    this.topology = topology;
   }
 
   /** Runs a command in the database of the locks. */
@@ -132,6 +150,10 @@ export class MongoConnection {
     );
     // Safety depends on this check, so it is not left to the driver.
     if (response.writeConcernError !== undefined) throw new Error(response.writeConcernError.errmsg);
+    if (command['writeConcern'] === this.writeConcerns.standalone && response.operationTime !== undefined) {
+      this.setTopology('replicated');
+      throw new Error('the server has become a member of a replica set, so the write needs a majority');
+    }
     return response as Response;
   }
 

@@ -45,7 +45,7 @@ export interface CursorResponse<Item> {
 
 /**
  * Checks that the server and the collection can store locks. Creates the collection and its TTL index if they are
- * missing.
+ * missing, and tells the connection whether the server is standalone.
  *
  * @param onServerTime Called as soon as the server has told its time.
  * @throws LockConfigError if the server is too old, or if the collection could confuse, refuse or delete locks, or
@@ -67,12 +67,13 @@ export async function verifyCollection(
     );
   }
   const isReplicated = setName !== undefined || msg === 'isdbgrid';
+  connection.setTopology(isReplicated ? 'replicated' : 'standalone');
   if (!(await readIndexes(connection, name)).some(isExpiryIndex)) {
     await assertNoForeignDocuments(connection, name);
     await connection.run({
       createIndexes: name,
       indexes: [{ name: 'expiresAt_1', key: { expiresAt: 1 }, expireAfterSeconds: 0 }],
-      writeConcern: connection.majority,
+      writeConcern: connection.durableWriteConcern,
       // By default, the command waits for all members, even for one that is down.
       ...(isReplicated && { commitQuorum: 'majority' }),
     });
