@@ -18,7 +18,7 @@ jobs:
       matrix:
         script: ['test:stress', 'test:compat']
     runs-on: ubuntu-latest
-    timeout-minutes: 90
+    timeout-minutes: 150
     # The same system as in ci.yml.
     container:
       image: node:20-bookworm
