@@ -80,7 +80,7 @@ export class MongoCollection {
 
   /**
    * Applies a change if its condition is met, and returns the state of the key. The command always changes the
-   * document, so it succeeds only if a majority has stored the result. A primary that is cut off from the other members
+   * document, so it succeeds only if the result is durable. A primary that is cut off from the other members
    * still answers queries, and even confirms a write that changes nothing.
    */
   async modify(key: string, change?: Change, block?: Block): Promise<Modification> {
@@ -148,6 +148,7 @@ export class MongoCollection {
 
   /** Returns the first version of a new block, which is above all earlier blocks and above the version `above`. */
   async allocateBlock(above: Version): Promise<Version> {
+    await this.verify();
     const { value, lastErrorObject } = await this.run<UpsertResponse<{ readonly block: unknown }>>({
       findAndModify: this.name,
       query: COUNTER_FILTER,
@@ -169,7 +170,7 @@ export class MongoCollection {
   }
 
   /**
-   * Applies each write whose condition is met, and returns which ones a majority has stored. `false` means that the
+   * Applies each write whose condition is met, and returns which ones are durable. `false` means that the
    * write had no effect, but proves nothing about the document. It needs MongoDB 8.
    *
    * @param placeholder The result of `insertPlaceholders` from before the block was allocated, if there are insertions.

@@ -22,6 +22,8 @@ const IDLE_TIMEOUT_MS = 5_000;
  * such a write counts as unknown, and the claim of a late join only delays others until it expires.
  */
 const GRACE_PERIOD_MS = 250;
+/** With `w: 'majority'`, a standalone MongoDB 8 answers before it has written its journal, despite `j`. */
+const STANDALONE_WRITE_CONCERN = { w: 1, j: true };
 
 /** The database of the locks, on a connected client. */
 export interface Database {
@@ -29,8 +31,21 @@ export interface Database {
   readonly db: Db;
 }
 
-/** `'replicated'` is a replica set or a sharded cluster. */
-type Topology = 'standalone' | 'replicated';
+export interface ServerDescription {
+  readonly maxWireVersion: number;
+  readonly localTime: Date;
+  /** Whether the server is neither a member of a replica set nor the router of a sharded cluster. */
+  readonly isStandalone: boolean;
+}
+
+interface Hello {
+  readonly maxWireVersion: number;
+  readonly localTime: Date;
+  readonly setName?: string;
+  /** A member sends it instead of `setName` until its replica set is initiated. */
+  readonly isreplicaset?: boolean;
+  readonly msg?: string;
+}
 
 /** The fields which show that a write may not be durable, although the command itself has succeeded. */
 interface WriteConcernResult {
@@ -56,7 +71,7 @@ interface OpenClient {
  */
 export class MongoConnection {
   readonly timeoutMs: number;
-  private readonly writeConcerns: Readonly<Record<Topology, Document>>;
+  private readonly majority: Document;
   private readonly source: ClientSource;
   private readonly databaseName: string | undefined;
   private readonly timeouts = new ResponseTimeouts();
@@ -65,17 +80,13 @@ export class MongoConnection {
   private current: OpenClient | undefined;
   private lastConnectError: unknown;
   private idleTimer: NodeJS.Timeout | undefined;
-  private topology: Topology = 'replicated';
+  private isStandalone = false;
   private isClosed = false;
 
   /** @throws LockConfigError if an option is invalid. */
   constructor(options: MongoBackendOptions) {
     this.timeoutMs = Math.ceil(options.commandTimeoutMs ?? DEFAULT_COMMAND_TIMEOUT_MS);
-    this.writeConcerns = {
-      replicated: { w: 'majority', j: true, wtimeout: this.timeoutMs },
-      // With `w: 'majority'`, a standalone MongoDB 8 answers before it has written its journal, despite `j`.
-      standalone: { w: 1, j: true },
-    };
+    this.majority = { w: 'majority', j: true, wtimeout: this.timeoutMs };
     this.databaseName = options.database;
     // Two more connections are for the change stream and for listing keys. Without `waitQueueTimeoutMS`, closing the
     // client would wait for a new connection to a server that does not respond. The driver refuses a URL whose
@@ -87,13 +98,16 @@ export class MongoConnection {
     });
   }
 
-  /** The write concern with which a write survives a restart and a failover. It is valid after `setTopology`. */
+  /** The write concern with which a write survives a restart and a failover. It is valid after `describeServer`. */
   get durableWriteConcern(): Document {
-    return this.writeConcerns[this.topology];
+    return this.isStandalone ? STANDALONE_WRITE_CONCERN : this.majority;
   }
 
-  setTopology(topology: Topology): void {
-    this.topology = topology;
+  /** Asks the server what it is, which also decides `durableWriteConcern`. */
+  async describeServer(): Promise<ServerDescription> {
+    const { maxWireVersion, localTime, setName, isreplicaset, msg } = await this.run<Hello>({ hello: 1 });
+    this.isStandalone = setName === undefined && !isreplicaset && msg !== 'isdbgrid';
+    return { maxWireVersion, localTime, isStandalone: this.isStandalone };
   }
 
   /** Runs a command in the database of the locks. */
@@ -150,11 +164,18 @@ export class MongoConnection {
     );
     // Safety depends on this check, so it is not left to the driver.
     if (response.writeConcernError !== undefined) throw new Error(response.writeConcernError.errmsg);
-    if (command['writeConcern'] === this.writeConcerns.standalone && response.operationTime !== undefined) {
-      this.setTopology('replicated');
-      throw new Error('the server has become a member of a replica set, so the write needs a majority');
-    }
+    const { writeConcern } = command;
+    const isDurable = writeConcern === this.majority || writeConcern === STANDALONE_WRITE_CONCERN;
+    const expected = response.operationTime === undefined ? STANDALONE_WRITE_CONCERN : this.majority;
+    if (isDurable && writeConcern !== expected) await this.assertStillDurable(writeConcern);
     return response as Response;
+  }
+
+  /** A server can be restarted with or without its replica set, and the driver then reconnects without an error. */
+  private async assertStillDurable(writeConcern: Document): Promise<void> {
+    await this.describeServer();
+    if (writeConcern === this.durableWriteConcern) return;
+    throw new Error('the server has joined or left a replica set, so the write may not be durable');
   }
 
   /** Waits for the client. After a timeout, the client keeps connecting for the next caller. */

@@ -45,8 +45,8 @@ const MAX_BATCH_SIZE = 64;
 const MAX_BLOCKS = 3;
 
 /**
- * The compare-and-swap store of `MongoBackend`. Every result rests on a write that has changed a document, and that a
- * majority has confirmed. Even a read is such a write (see `MongoCollection.modify`).
+ * The compare-and-swap store of `MongoBackend`. Every result rests on a write that has changed a document, and that is
+ * in the journal of a majority, or of the only server. Even a read is such a write (see `MongoCollection.modify`).
  *
  * MongoDB cannot take a number from a counter and insert a document in one step, except in a transaction. If an
  * insertion took its version first, it could be delayed until a higher version has been written and deleted. So an

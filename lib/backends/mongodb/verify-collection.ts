@@ -19,13 +19,6 @@ export interface ServerFeatures {
   readonly hasChangeStreams: boolean;
 }
 
-interface Hello {
-  readonly maxWireVersion: number;
-  readonly setName?: string;
-  readonly msg?: string;
-  readonly localTime: Date;
-}
-
 interface CollectionInfo {
   readonly type: string;
   readonly options: { readonly capped?: boolean; readonly collation?: object };
@@ -45,7 +38,7 @@ export interface CursorResponse<Item> {
 
 /**
  * Checks that the server and the collection can store locks. Creates the collection and its TTL index if they are
- * missing, and tells the connection whether the server is standalone.
+ * missing.
  *
  * @param onServerTime Called as soon as the server has told its time.
  * @throws LockConfigError if the server is too old, or if the collection could confuse, refuse or delete locks, or
@@ -56,7 +49,7 @@ export async function verifyCollection(
   name: string,
   onServerTime: (time: Date) => void,
 ): Promise<ServerFeatures> {
-  const { maxWireVersion, setName, msg, localTime } = await connection.run<Hello>({ hello: 1 });
+  const { maxWireVersion, localTime, isStandalone } = await connection.describeServer();
   onServerTime(localTime);
   if (maxWireVersion < WIRE_VERSIONS.mongodb6) {
     throw new LockConfigError('mongodb: the server is too old. Use MongoDB 6 or later');
@@ -66,8 +59,6 @@ export async function verifyCollection(
       'mongodb: the database local is not replicated. Set another one with the option database',
     );
   }
-  const isReplicated = setName !== undefined || msg === 'isdbgrid';
-  connection.setTopology(isReplicated ? 'replicated' : 'standalone');
   if (!(await readIndexes(connection, name)).some(isExpiryIndex)) {
     await assertNoForeignDocuments(connection, name);
     await connection.run({
@@ -75,10 +66,10 @@ export async function verifyCollection(
       indexes: [{ name: 'expiresAt_1', key: { expiresAt: 1 }, expireAfterSeconds: 0 }],
       writeConcern: connection.durableWriteConcern,
       // By default, the command waits for all members, even for one that is down.
-      ...(isReplicated && { commitQuorum: 'majority' }),
+      ...(!isStandalone && { commitQuorum: 'majority' }),
     });
   }
-  return { hasBulkWrite: maxWireVersion >= WIRE_VERSIONS.mongodb8, hasChangeStreams: isReplicated };
+  return { hasBulkWrite: maxWireVersion >= WIRE_VERSIONS.mongodb8, hasChangeStreams: !isStandalone };
 }
 
 /** Verifies the collection, and returns its indexes. A missing collection has none. */

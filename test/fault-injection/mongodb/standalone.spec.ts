@@ -1,6 +1,8 @@
 import { expect, it } from '@jest/globals';
 import { type Document, MongoClient } from 'mongodb';
+import { CasBackend } from '../../../lib/backends/index.js';
 import { MongoStore } from '../../../lib/backends/mongodb/mongo.store.js';
+import { LockManager } from '../../../lib/core/index.js';
 import { createWrite } from '../../../lib/testing/conformance/store/store-calls.js';
 import { A, afterTest, B, closeAfterTest, getWrittenVersion } from '../../support/backends/store-setup.js';
 import {
@@ -34,12 +36,25 @@ it('a standalone server that crashes keeps the write that the store has just con
   }
 });
 
-it('a store confirms no write without a majority after its standalone server has become a replica set', async () => {
+it('a lock is kept, and no write is confirmed too early, while its server joins and leaves a replica set', async () => {
+  // The server reads this object again at each restart.
   const options = { standalone: true };
   const server = await startServer(options);
   const client = closeAfterTest(new MongoClient(server.url, { monitorCommands: true }));
   const store = closeAfterTest(new MongoStore({ client, commandTimeoutMs: TIMEOUT_MS }));
-  const version = await getWrittenVersion(store.write(createWrite('key', A, null)));
+  const locks = closeAfterTest(new LockManager({ backend: new CasBackend({ store }), leaseMs: 600_000 }));
+  const lock = await locks.acquire('order:7');
+  const writeConcerns: Document[] = [];
+  client.on('commandStarted', ({ command }) => writeConcerns.push(command['writeConcern']));
+
+  async function expectChangeTo(writeConcern: Document): Promise<void> {
+    await server.untilPrimary();
+    await until('the client has reconnected', () => client.db().command({ ping: 1 }));
+    await expect(store.read('key')).rejects.toThrow('has joined or left a replica set');
+    expect(await store.read('key')).toBeNull();
+    expect(writeConcerns.at(-1)).toMatchObject(writeConcern);
+    expect((await locks.inspect('order:7')).holders).toHaveLength(1);
+  }
 
   options.standalone = false;
   await server.restart();
@@ -47,12 +62,13 @@ it('a store confirms no write without a majority after its standalone server has
   await until('the replica set is initiated', () =>
     server.admin.command({ replSetInitiate: { _id: REPLICA_SET_NAME, members } }),
   );
-  await server.untilPrimary();
-  await until('the client has reconnected', () => client.db().command({ ping: 1 }));
+  await expectChangeTo({ w: 'majority', j: true });
 
-  const writeConcerns: Document[] = [];
-  client.on('commandStarted', ({ command }) => writeConcerns.push(command['writeConcern']));
-  await expect(store.write(createWrite('key', A, version))).rejects.toThrow('has become a member of a replica set');
-  expect(await store.read('key')).toMatchObject({ version: version + 1n });
-  expect(writeConcerns.at(-1)).toMatchObject({ w: 'majority', j: true });
+  options.standalone = true;
+  // Without its replica set, a member does not replay its oplog, so it must shut down cleanly.
+  await server.kill('SIGTERM');
+  await server.restart();
+  await expectChangeTo({ w: 1, j: true });
+  await lock.release();
+  expect((await locks.inspect('order:7')).holders).toEqual([]);
 });
