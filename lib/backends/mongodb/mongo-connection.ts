@@ -173,7 +173,10 @@ export class MongoConnection {
 
   /** A server can be restarted with or without its replica set, and the driver then reconnects without an error. */
   private async assertStillDurable(writeConcern: Document): Promise<void> {
-    await this.describeServer();
+    // The write has been applied, so this reports an unknown outcome, even if `hello` fails with a permanent error.
+    await this.describeServer().catch((cause: unknown) => {
+      throw new Error('the server did not say whether it is standalone, so the write may not be durable', { cause });
+    });
     if (writeConcern === this.durableWriteConcern) return;
     throw new Error('the server has joined or left a replica set, so the write may not be durable');
   }
