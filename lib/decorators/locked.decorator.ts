@@ -38,7 +38,8 @@ import type {
  * `import type`. Otherwise the call may return a promise of the Observable.
  *
  * @param key A string, a list of strings that are locked together, or a function that computes one of these from the
- * method's arguments. In a regular `function`, `this` is the instance.
+ * method's arguments. In a regular `function`, `this` is the instance. The compiler checks the parameters whose types
+ * you declare. To infer the types, name the method: `@Locked<Orders['ship']>((id) => …)`.
  * @param options The lock options. For example, `waitMs` sets how long a call waits for the lock, in milliseconds
  * (default: `waitMs` of LockModule, 20,000). `onBusy` sets what happens after that time (default: `'throw'`).
  *
@@ -56,7 +57,7 @@ export function Locked<
   const Key extends LockKeysOrResolver,
   Policy extends 'throw' | 'skip' = 'throw',
   Fallback extends AnyLiteral = NoFallback,
-  Signal extends LockSignal = AbortSignal,
+  Signal extends LockSignal = LockSignal,
 >(
   key: Key,
   options?: LockedOptions<Policy | ((busy: LockBusyContext) => Fallback), Signal>,

@@ -1,6 +1,6 @@
 import type { Observable } from 'rxjs';
 import type { LockKeys } from '../core/api/lock-options.interface.js';
-import type { LockBusyContext } from '../invocation/locked-options.interface.js';
+import type { LockBusyContext, Undeclared } from '../invocation/locked-options.interface.js';
 
 /** The return types that a locked method may have. They are all asynchronous, because a call may wait for the lock. */
 export type AsyncResult<Result = unknown> = PromiseLike<Result> | Observable<Result> | AsyncIterable<Result>;
@@ -16,10 +16,11 @@ export type ResultValue<Method> = Method extends (...args: never[]) => infer Ret
 
 /**
  * The `key` argument of `@Locked`: a string, a list of strings that are locked together, or a function that computes
- * one of these from the method's arguments. In a regular `function`, `this` is the instance.
+ * one of these from the method's arguments. In a regular `function`, `this` is the instance. The compiler does not
+ * check a parameter that has no declared type.
  */
-export type LockKeysOrResolver<Args extends readonly unknown[] = never[]> =
-  LockKeys | ((this: never, ...args: Args) => LockKeys);
+export type LockKeysOrResolver<Args extends readonly unknown[] = Undeclared[]> =
+  LockKeys | ((this: Undeclared, ...args: Args) => LockKeys);
 
 /**
  * Matches any value. As a constraint, it makes the compiler infer the result of `() => 'busy'` as `'busy'` instead of
@@ -100,23 +101,55 @@ export interface LockedDecorator<Key = string, OnBusyOption = 'throw', Signal = 
   ): [OnBusyOption] extends [AllowedOnBusyOfKind<() => Returned, OnBusyOption>]
     ? void
     : OnBusyMustReturnTheResultOfTheMethod;
+  /** The overload for a mistake. Without it, the compiler would explain at length why each overload does not match. */
+  <Returned>(
+    target: object,
+    name: string | symbol,
+    descriptor: MismatchedDescriptor<Returned>,
+  ): [Returned] extends [AsyncResult] ? KeyFunctionMustFitTheParametersOfTheMethod : LockedMethodMustBeAsynchronous;
 }
 
-/** An invalid return type for a decorator. The compiler prints its name, which serves as the error message. */
+/**
+ * Matches the descriptor of any method. The compiler first tries all overloads with a stricter comparison, which a
+ * method with a parameter of type `any` does not pass. The optional property makes this type fail that comparison, too.
+ */
+interface MismatchedDescriptor<Returned> {
+  readonly value?: ((...args: never) => Returned) | undefined;
+  readonly absent?: never;
+}
+
+// These are invalid return types for a decorator. The compiler prints the name, which serves as the error message.
 interface OnBusyMustReturnTheResultOfTheMethod {
   readonly withSkip: 'The method must be able to return undefined';
 }
+interface KeyFunctionMustFitTheParametersOfTheMethod {
+  readonly also: 'The type of this, and the parameters of a signal function';
+}
+interface LockedMethodMustBeAsynchronous {
+  readonly returns: 'A promise, an Observable or an async iterable';
+}
 
-/** The type of `this` in the key function or the signal function. */
-type RequiredThis<Resolver> = Resolver extends (this: infer This, ...args: never[]) => unknown ? This : unknown;
+/** The declared type of `this` in the key function or the signal function. */
+type RequiredThis<Resolver> = Resolver extends (this: infer This, ...args: never[]) => unknown
+  ? unknown extends This
+    ? unknown
+    : This
+  : unknown;
 
 /**
  * The parameters that a method must have, because the key function or the signal function expects them. The method may
  * have further parameters.
  */
 type RequiredArguments<Resolver> = Resolver extends (this: never, ...args: infer Args) => unknown
-  ? [...Args, ...unknown[]]
+  ? [...DeclaredArguments<Args>, ...unknown[]]
   : unknown[];
+
+/** Removes the last parameters as long as they have no declared type, because they may be optional in the method. */
+type DeclaredArguments<Args extends readonly unknown[]> = Args extends readonly [...infer Others, infer Last]
+  ? unknown extends Last
+    ? DeclaredArguments<Others>
+    : Args
+  : Args;
 
 /** Like `AllowedOnBusy`, but limited to the kind of value that was passed: `'throw'`, `'skip'` or a function. */
 type AllowedOnBusyOfKind<Method, OnBusyOption> = OnBusyOption extends 'throw'

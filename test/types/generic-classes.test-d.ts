@@ -14,6 +14,11 @@ export abstract class CrudService<T extends HasId> {
     return entity;
   }
 
+  @Locked((entity) => entity.id)
+  async untyped(entity: T): Promise<T> {
+    return entity;
+  }
+
   @Locked((entities: readonly HasId[]) => entities.map(({ id }) => id))
   async list(entities: readonly T[]): Promise<readonly T[]> {
     return entities;

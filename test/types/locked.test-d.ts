@@ -12,6 +12,10 @@ declare const isBatch: boolean;
 
 const Once = (name: string): MethodDecorator => applyDecorators(Locked(name), SetMetadata('once', name));
 
+/** A decorator of an application that applies `Locked` by hand. */
+export const Exclusive: MethodDecorator = (target, name, descriptor) =>
+  Locked((id: string) => id)(target, name, descriptor);
+
 export class Orders {
   private readonly shop = 'main-street';
   private readonly closing = new AbortController();
@@ -30,6 +34,33 @@ export class Orders {
   @Locked((order: Order) => order.id)
   async fewerParameters(order: Order, force: boolean): Promise<boolean> {
     return force && order.id !== '';
+  }
+
+  @Locked((order) => `order:${order.id}`)
+  async untyped(_order: Order, _force: boolean): Promise<void> {}
+
+  @Locked(({ id }, page) => [`order:${id}`, `page:${page}`], { signal: (_order, _page, signal) => signal })
+  async untypedOptional(_order: Order, _page?: number, _signal?: AbortSignal): Promise<void> {}
+
+  @Locked((id, currency = 'EUR') => `wallet:${id}:${currency}`)
+  async untypedDefault(_id: number, _currency = 'EUR'): Promise<void> {}
+
+  @Locked(function (id) {
+    return `${this.shop}:${id}`;
+  })
+  async untypedInstance(_id: string): Promise<void> {}
+
+  @Locked((id: number) => `order:${id}`)
+  async parameterUnknownToTheCompiler(_id: ReturnType<typeof JSON.parse>): Promise<void> {}
+
+  // @ts-expect-error: a declared type is checked beside a parameter without one
+  @Locked((id: number, page) => `${id}:${page}`)
+  async partlyTyped(_id: string, _page: number): Promise<void> {}
+
+  // @ts-expect-error: a skipped call returns undefined, also if the key function has no types
+  @Locked((id) => `order:${id}`, { onBusy: 'skip' })
+  async untypedSkip(id: number): Promise<number> {
+    return id;
   }
 
   @Locked<Orders['inferred']>((order, force) => `${order.id}:${force ? order.lines.length : 0}`)
@@ -244,8 +275,6 @@ export class Orders {
 Locked((id: number) => id);
 // @ts-expect-error: a key cannot be a promise
 Locked(async (id: string) => id);
-// @ts-expect-error: the parameters of the key function have no types
-Locked((order) => order.id);
 // @ts-expect-error: the signal function does not return an AbortSignal
 Locked('given up', { signal: (signal: string) => signal });
 // @ts-expect-error: unknown option beside a known one
