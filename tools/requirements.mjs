@@ -37,8 +37,15 @@ export const SQLITE_NODE_FOLDER = join(CACHE_FOLDER, `node-${SQLITE_NODE_VERSION
 /** The folder with the files of the etcd package of Debian 13. Debian 12 and conda-forge have only etcd 3.4. */
 export const ETCD_FOLDER = join(CACHE_FOLDER, `etcd-${ETCD_VERSION}`);
 
+/** The folder for the output of the steps of the set-up that have failed. */
+export const LOG_FOLDER = join(SETUP_FOLDER, 'logs');
+
 /** The output of a failed compilation of the ZooKeeper driver. While this file exists, the set-up does not retry. */
-export const DRIVER_FAILURE_LOG = join(SETUP_FOLDER, `zookeeper-driver-${process.version}.log`);
+export const DRIVER_FAILURE_LOG = join(LOG_FOLDER, `zookeeper-driver-${process.version}.log`);
+
+/** The folder of the ZooKeeper driver, and the files that bin/build-zookeeper.js makes in it. */
+export const DRIVER_FOLDER = join(ROOT, 'node_modules/zookeeper');
+export const DRIVER_FILES = ['build/Release/zookeeper.node', 'build/close-on-exec'];
 
 /** The class path of ZooKeeper. The default is that of the Debian package, with a logger for the server's errors. */
 export const zooKeeperClassPath =
@@ -54,6 +61,8 @@ export const MYSQL = `MySQL ${MYSQL_VERSION}`;
 export const SQLITE_NODE = 'Node.js with node:sqlite';
 export const ZOOKEEPER_DRIVER = 'the native ZooKeeper driver';
 export const ZOOKEEPER_SERVER = 'ZooKeeper 3.6 or newer with Java';
+
+const CONDA_HINT = 'The set-up installs it with micromamba.';
 
 /**
  * Everything that some test needs, by the name that messages use. `isMet` checks this machine. `apt` and `brew` are the
@@ -74,11 +83,9 @@ const REQUIREMENTS = {
     hint: 'For a ZooKeeper that is not from a Debian package, set ZOOKEEPER_CLASSPATH to its jar files.',
   },
   [ZOOKEEPER_DRIVER]: {
-    isMet: canLoadZooKeeperDriver,
+    isMet: hasZooKeeperDriver,
     apt: ['python3', 'make', 'g++'],
-    hint: existsSync(DRIVER_FAILURE_LOG)
-      ? `The ZooKeeper driver did not compile. To try again, read and then delete ${DRIVER_FAILURE_LOG}`
-      : 'The set-up compiles the ZooKeeper driver when ZooKeeper, python3, make and g++ are installed.',
+    hint: 'The next run compiles the driver, if ZooKeeper and these programs are installed.',
   },
   'a C compiler': { isMet: () => hasPrograms('cc'), apt: ['g++'] },
   [SQLITE_NODE]: { isMet: () => findNodeWithSqlite() !== undefined, hint: 'Use Node.js 22.13 or newer.' },
@@ -88,8 +95,8 @@ const REQUIREMENTS = {
     brew: ['etcd'],
     hint: 'On Debian, the set-up downloads etcd. On other systems, put etcd 3.5 or newer on the PATH.',
   },
-  [MONGODB]: { isMet: () => existsSync(getCondaFolder('mongodb', MONGODB_VERSION)) },
-  [MYSQL]: { isMet: () => existsSync(getCondaFolder('mysql-server', MYSQL_VERSION)) },
+  [MONGODB]: { isMet: () => existsSync(getCondaFolder('mongodb', MONGODB_VERSION)), hint: CONDA_HINT },
+  [MYSQL]: { isMet: () => existsSync(getCondaFolder('mysql-server', MYSQL_VERSION)), hint: CONDA_HINT },
   PgBouncer: { isMet: () => hasPrograms('pgbouncer'), apt: ['pgbouncer'], brew: ['pgbouncer'] },
   nginx: { isMet: () => hasPrograms('nginx'), apt: ['nginx-light'], brew: ['nginx'] },
   Prometheus: { isMet: () => hasPrograms('prometheus'), apt: ['prometheus'], brew: ['prometheus'] },
@@ -100,7 +107,7 @@ const REQUIREMENTS = {
   micromamba: {
     isMet: () => hasPrograms('micromamba'),
     brew: ['micromamba'],
-    hint: 'The tests use micromamba to get MongoDB, MySQL, actionlint and other versions of the servers from conda-forge.',
+    hint: 'See https://mamba.readthedocs.io for its installation.',
   },
 };
 
@@ -124,17 +131,16 @@ export function listPackages(names, packageManager) {
   return [...new Set(names.flatMap((name) => REQUIREMENTS[name][packageManager] ?? []))];
 }
 
-/** Returns lines of text that say how to install the given requirements on this operating system. */
-export function describeInstallation(names) {
+/** Returns one line that names a missing requirement, and says how to install it on this operating system. */
+export function describeMissing(name) {
+  if (name === ZOOKEEPER_DRIVER && existsSync(DRIVER_FAILURE_LOG)) {
+    return `${name} did not compile. To try again, read and then delete ${DRIVER_FAILURE_LOG}`;
+  }
   const [packageManager, command] =
-    process.platform === 'darwin'
-      ? ['brew', 'Install with Homebrew: brew install']
-      : ['apt', 'Install on Debian or Ubuntu: sudo apt-get install'];
-  const packages = listPackages(names, packageManager);
-  return [
-    ...(packages.length > 0 ? [`${command} ${packages.join(' ')}`] : []),
-    ...names.flatMap((name) => REQUIREMENTS[name].hint ?? []),
-  ];
+    process.platform === 'darwin' ? ['brew', 'brew install'] : ['apt', 'sudo apt-get install'];
+  const packages = listPackages([name], packageManager);
+  const remedies = [packages.length > 0 && `Run "${command} ${packages.join(' ')}".`, REQUIREMENTS[name].hint];
+  return `${name} is not installed. ${remedies.filter(Boolean).join(' ') || 'Install it, and put it on the PATH.'}`;
 }
 
 /** Returns the path of a program. @throws if the program is not installed. */
@@ -212,7 +218,10 @@ function hasZooKeeper() {
   return succeeds('java', '-cp', zooKeeperClassPath, 'org.apache.zookeeper.version.VersionInfoMain');
 }
 
-function canLoadZooKeeperDriver() {
+function hasZooKeeperDriver() {
+  // On Linux, the tests need the build whose sockets no child process inherits. Elsewhere, a prebuilt driver will do.
+  if (process.platform === 'linux' && !DRIVER_FILES.every((file) => existsSync(join(DRIVER_FOLDER, file))))
+    return false;
   return succeeds(process.execPath, '--eval', "require('zookeeper')");
 }
 
@@ -222,6 +231,7 @@ function findNodeWithSqlite() {
   return existsSync(path) ? path : undefined;
 }
 
-function succeeds(command, ...args) {
+/** Returns whether a command, run in the root of the clone, exits with 0. */
+export function succeeds(command, ...args) {
   return spawnSync(command, args, { cwd: ROOT, stdio: 'ignore' }).status === 0;
 }

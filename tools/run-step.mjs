@@ -6,11 +6,12 @@ const PROGRESS_INTERVAL_MS = 5_000;
 
 /**
  * Runs a shell command, and resolves to its success and its output. Prints the title at the start, and again every five
- * seconds with the progress. Prints the whole output only if the command fails.
+ * seconds with the progress. Prints the whole output if the command fails, unless `printsFailure` is false.
  *
  * The progress is the result of `describeProgress`, or else the latest line of the output.
  */
-export async function runStep(title, command, { cwd = ROOT, env = {}, describeProgress = getLastLine } = {}) {
+export async function runStep(title, command, options = {}) {
+  const { cwd = ROOT, env = {}, describeProgress = getLastLine, printsFailure = true } = options;
   console.error(title);
   const child = spawn(command, {
     cwd,
@@ -28,7 +29,7 @@ export async function runStep(title, command, { cwd = ROOT, env = {}, describePr
   }, PROGRESS_INTERVAL_MS);
   const [exitCode] = await once(child, 'close').finally(() => clearInterval(timer));
 
-  if (exitCode !== 0) console.error(`${output}${title}: this command failed: ${command}`);
+  if (exitCode !== 0 && printsFailure) console.error(`${output}${title}: this command failed: ${command}`);
   return { isSuccess: exitCode === 0, output };
 }
 

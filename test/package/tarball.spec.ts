@@ -42,7 +42,8 @@ describe('the published package', () => {
   afterAll(() => [folder, clone].forEach((each) => rmSync(each, { recursive: true, force: true })));
 
   it('contains built files, pages, pictures and nothing else', () => {
-    const allowed = /^dist\/.+\.(js|d\.ts)$|\.md$|^docs\/.+\.(png|svg|gif|jpg|webp)$|(^|\/)package\.json$|^LICENSE$/;
+    const allowed =
+      /^(bin|dist)\/.+\.(js|d\.ts)$|\.md$|^docs\/.+\.(png|svg|gif|jpg|webp)$|(^|\/)package\.json$|^LICENSE$/;
     expect(packed.filter((path) => !allowed.test(path) || /node_modules|\.vitepress|^dist-/.test(path))).toEqual([]);
     expect(packed).toEqual(expect.arrayContaining(['AGENTS.md', 'CHANGELOG.md', 'LICENSE', 'SECURITY.md']));
   });

@@ -23,18 +23,20 @@ describe('npm test with only Node.js, npm and a shell on the PATH', () => {
     return { status, output: stdout + stderr };
   }
 
-  it('passes, and ends with the suites that it left out and the command that installs their servers', () => {
+  it('passes, and ends with the suites that it left out and the commands that install their servers', () => {
     const { status, output } = runNpmTest('', 'unit/core/queue/lease.spec', 'integration/redis/queues');
     const [, ending] = output.split('Test Suites: 1 passed, 1 total');
     expect(ending).toContain('test/integration/redis needs Redis 7 or newer');
     expect(ending).toContain('test/integration/zookeeper needs ZooKeeper 3.6 or newer with Java');
-    expect(ending).toMatch(/apt-get install redis-server libzookeeper-java|brew install redis/);
+    expect(ending).toMatch(/^Redis 7 or newer is not installed. Run "(sudo apt-get|brew) install redis/m);
     expect(status).toBe(0);
   });
 
   it('fails in CI, and names the missing servers', () => {
     const { status, output } = runNpmTest('true', 'unit/core/queue/lease.spec');
-    expect(output).toContain('not installed: Redis 7 or newer, ZooKeeper 3.6 or newer with Java');
+    expect(output).toMatch(
+      /^setup: Redis 7 or newer is not installed.*\nsetup: ZooKeeper 3.6 or newer with Java is not/m,
+    );
     expect(status).toBe(1);
   });
 

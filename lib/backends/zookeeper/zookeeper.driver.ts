@@ -54,6 +54,10 @@ export interface DriverHandle {
 /** Creates a driver handle that has not been initialized yet. */
 export type DriverHandleFactory = () => Promise<DriverHandle>;
 
+const BUILD_ADVICE =
+  'Add "postinstall": "nestjs-locked-build-zookeeper" to the scripts in package.json, and run npm run postinstall. ' +
+  'See "Installation" in nestjs-locked/docs/backends/zookeeper.md.';
+
 type DriverClass = new () => DriverHandle;
 
 /**
@@ -63,7 +67,7 @@ type DriverClass = new () => DriverHandle;
 let loadedDriver: DriverClass | undefined;
 
 /**
- * Creates a handle of the npm package `zookeeper`. The package is loaded when the first session opens, so that
+ * Creates a handle of the npm package `zookeeper`. The package is loaded only when a backend needs it, so that
  * applications that do not use ZooKeeper need not install it.
  *
  * @throws LockConfigError if the package cannot be loaded, or if this is a worker thread.
@@ -76,9 +80,23 @@ export const createDriverHandle: DriverHandleFactory = async () => {
       'the ZooKeeper driver works in the main thread only, and this is a worker thread. Use processes, or lock in the main thread.',
     );
   }
-  loadedDriver ??= await loadDriver(() => import(/* webpackIgnore: true */ 'zookeeper'));
-  return new loadedDriver();
+  return new (await importDriver())();
 };
+
+/**
+ * Loads the package before the first session. It does nothing in a worker thread, which may start the modules of an
+ * application for work that needs no lock.
+ *
+ * @throws LockConfigError if the package cannot be loaded.
+ * @internal
+ */
+export async function preloadDriver(): Promise<void> {
+  if (isMainThread) await importDriver();
+}
+
+async function importDriver(): Promise<DriverClass> {
+  return (loadedDriver ??= await loadDriver(() => import(/* webpackIgnore: true */ 'zookeeper')));
+}
 
 /**
  * Imports the driver with `load`, and returns its class.
@@ -98,11 +116,9 @@ export async function loadDriver(load: () => Promise<unknown>): Promise<DriverCl
     const { code = '', message = '' } = cause as { code?: string; message?: string };
     let problem = `cannot be loaded: ${message}`;
     if (code.endsWith('MODULE_NOT_FOUND') && message.includes("'zookeeper'")) {
-      problem = 'is not installed. Run npm install zookeeper.';
+      problem = `is not installed. Add zookeeper to your dependencies. ${BUILD_ADVICE}`;
     } else if (code === 'ERR_DLOPEN_FAILED' || message.includes('No native build')) {
-      problem =
-        `was not built, or was built for another version of Node than ${process.version}. Run npm rebuild zookeeper, ` +
-        'which needs python3, make and g++, and install scripts allowed.';
+      problem = `was not built, or was built for another version of Node than ${process.version}. ${BUILD_ADVICE}`;
     }
     throw new LockConfigError(`the ZooKeeper driver ${problem}`, undefined, { cause });
   }

@@ -7,17 +7,20 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { LockManager } from 'nestjs-locked';
 import { RedisBackend } from 'nestjs-locked/redis';
-import { Installation, npm, pack } from '../../support/processes/installation.js';
+import { Installation, pack } from '../../support/processes/installation.js';
+import { CURRENT_PNPM, NPM_12, Toolchain } from '../../support/processes/toolchain.js';
 import { ROOT } from '../../support/repository/source.js';
 import { type RedisServer, startRedisServer } from '../../support/servers/redis-server.js';
 import { until } from '../../support/time/until.js';
 import { Terminals } from './terminals.js';
 
 /** The options are the defaults of each CLI, except that nothing is downloaded besides the dependencies. */
+const NEST_12 = { cli: '12.0.15', options: ['--no-interactive', '--observe', '--skip-skills'] };
 const PROJECTS = [
-  { name: 'Nest 12, as ES modules', cli: '12.0.15', options: ['--no-interactive', '--observe', '--skip-skills'] },
-  { name: 'Nest 11, as CommonJS', cli: '11.0.24', options: [] },
-  { name: 'Nest 10, as CommonJS', cli: '10.4.9', options: [] },
+  { name: 'Nest 12, as ES modules, with npm 12', ...NEST_12, versions: NPM_12 },
+  { name: 'Nest 12, as ES modules, with pnpm', ...NEST_12, versions: CURRENT_PNPM },
+  { name: 'Nest 11, as CommonJS', cli: '11.0.24', options: [], versions: undefined },
+  { name: 'Nest 10, as CommonJS', cli: '10.4.9', options: [], versions: undefined },
 ];
 
 const README = readFileSync(join(ROOT, 'README.md'), 'utf8');
@@ -41,27 +44,38 @@ afterAll(async () => {
   await redis?.stop();
 });
 
-describe.each(PROJECTS)('README in a new project of $name', ({ cli, options }) => {
+describe.each(PROJECTS)('README in a new project of $name', ({ cli, options, versions }) => {
   const installation = new Installation();
   const project = join(installation.folder, 'shop');
+  let toolchain: Toolchain;
   let terminals: Terminals;
 
   beforeAll(async () => {
+    toolchain = new Toolchain(versions);
     installation.install({ '@nestjs/cli': cli });
     const nest = 'node_modules/@nestjs/cli/bin/nest.js';
-    installation.run(nest, 'new', 'shop', '--skip-git', '--skip-install', '--package-manager=npm', ...options);
+    installation.run(
+      nest,
+      'new',
+      'shop',
+      '--skip-git',
+      '--skip-install',
+      `--package-manager=${toolchain.manager}`,
+      ...options,
+    );
     const { port } = collector.address() as AddressInfo;
-    terminals = await Terminals.open(project, { OBSERVE_ENDPOINT: `http://127.0.0.1:${port}` });
+    terminals = await Terminals.open(project, { ...toolchain.env, OBSERVE_ENDPOINT: `http://127.0.0.1:${port}` });
   });
 
   afterAll(async () => {
     await terminals?.stopApplications();
+    toolchain?.remove();
     installation.remove();
   });
 
   describe('without a server', () => {
     beforeAll(async () => {
-      follow('Quick start');
+      await follow('Quick start');
       await start('npm start', terminals.ports[0]);
     }, 900_000);
     afterAll(() => terminals.stopApplications());
@@ -72,20 +86,20 @@ describe.each(PROJECTS)('README in a new project of $name', ({ cli, options }) =
   // This comes before the cron job. The generated test of Nest 10 does not close its application, so it never ends in
   // a project with any cron job.
   describe('with Redis', () => {
-    beforeAll(() => {
+    beforeAll(async () => {
       terminals.useServer('REDIS_URL', 'redis://localhost:6379', redis.url);
-      follow('Locking across replicas');
+      await follow('Locking across replicas');
     });
 
     it.each(['test', 'test:e2e'])('passes the generated tests of "npm run %s"', async (script) => {
-      expect(await terminals.run(`npm run ${script} 2>&1`)).toContain('1 passed');
+      expect(await terminals.run(toolchain.translate(`npm run ${script} 2>&1`))).toContain('1 passed');
     });
   });
 
   describe('with two replicas on Redis', () => {
     beforeAll(async () => {
-      follow('Skipping, LockService and LockInterceptor');
-      follow('Cron jobs');
+      await follow('Skipping, LockService and LockInterceptor');
+      await follow('Cron jobs');
       // README says this in words.
       const lines = [
         "+import { ScheduleModule } from '@nestjs/schedule';",
@@ -135,7 +149,7 @@ describe.each(PROJECTS)('README in a new project of $name', ({ cli, options }) =
   });
 
   /** Installs the packages of a section, creates its files, and applies its diffs. */
-  function follow(heading: string): void {
+  async function follow(heading: string): Promise<void> {
     const section = getSection(heading);
     const [, older] = /ith NestJS 10 or 11, write `(.+?)`/.exec(section) ?? [];
     for (const [, names = ''] of section.matchAll(/^npm install (.+)$/gm)) {
@@ -143,7 +157,7 @@ describe.each(PROJECTS)('README in a new project of $name', ({ cli, options }) =
         if (name === 'nestjs-locked') return pack(installation.folder);
         return /^1[01]\./.test(cli) && older?.startsWith(`${name}@`) ? older : name;
       });
-      npm(project, 'install', '--prefer-offline', '--no-audit', '--no-fund', ...packages);
+      await terminals.run(toolchain.translate(`npm install ${packages.join(' ')}`));
     }
     for (const [, code, name] of section.matchAll(/^```ts\n(\/\/ (\S+)\n.*?)^```$/gms)) {
       // The flag refuses to replace a generated file.
@@ -171,7 +185,7 @@ describe.each(PROJECTS)('README in a new project of $name', ({ cli, options }) =
   }
 
   async function start(command: string, port: number): Promise<void> {
-    await terminals.startApplication(command, STARTED);
+    await terminals.startApplication(toolchain.translate(command), STARTED);
     await until('the application listens', () => fetch(`http://127.0.0.1:${port}`, { method: 'HEAD' }));
   }
 

@@ -1,8 +1,9 @@
 // Copies each sample out of the repository, installs the tarball in it, and follows the code blocks of its README.
-import { cpSync, readdirSync, readFileSync } from 'node:fs';
+import { cpSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { afterEach, beforeEach, expect, it } from '@jest/globals';
-import { Installation, npm, pack } from '../../support/processes/installation.js';
+import { Installation, pack } from '../../support/processes/installation.js';
+import { CURRENT_PNPM, NPM_12, Toolchain, type ToolchainVersions } from '../../support/processes/toolchain.js';
 import { ROOT } from '../../support/repository/source.js';
 import { startRedisServer } from '../../support/servers/redis-server.js';
 import type { TestServer } from '../../support/servers/test-server.js';
@@ -15,22 +16,33 @@ const SAMPLES = readdirSync(join(ROOT, 'sample')).filter((name) => /^\d/.test(na
 const GENERATED = /^(node_modules|dist|package-lock\.json|counter-.*)$/;
 
 let installation: Installation;
+let toolchain: Toolchain;
 let terminals: Terminals;
 let server: TestServer | undefined;
 
-beforeEach(async () => {
+beforeEach(() => {
   installation = new Installation();
-  terminals = await Terminals.open(join(installation.folder, 'sample'));
   server = undefined;
 });
 
 afterEach(async () => {
   await terminals.stopApplications();
   await server?.stop();
+  toolchain.remove();
   installation.remove();
 });
 
-it.each(SAMPLES)('sample %s does what its README says', async (name) => {
+it.each(SAMPLES)('sample %s does what its README says', (name) => followReadme(name));
+
+// These runs install from the lock file, as a deployment does.
+it.each([NPM_12, CURRENT_PNPM])(
+  'the ZooKeeper sample works with $manager $managerVersion on Node.js $node',
+  (versions) => followReadme('07-zookeeper', versions, 'npm ci'),
+);
+
+async function followReadme(name: string, versions?: ToolchainVersions, installCommand = 'npm install'): Promise<void> {
+  toolchain = new Toolchain(versions);
+  terminals = await Terminals.open(join(installation.folder, 'sample'), toolchain.env);
   cpSync(join(ROOT, 'sample', name), terminals.folder, {
     recursive: true,
     filter: (path) => !GENERATED.test(basename(path)),
@@ -45,18 +57,20 @@ it.each(SAMPLES)('sample %s does what its README says', async (name) => {
   for (const [index, { language, text }] of blocks.entries()) {
     const next = blocks[index + 1];
     if (next?.language === 'text') await expectOutput(text, next.text);
-    else if (language === 'sh') await start(text.split('\n'));
+    else if (language === 'sh') await start(text.split('\n'), installCommand);
   }
-});
+}
 
 /** Runs the commands that start a sample, after it has stopped what runs from an earlier block. */
-async function start(commands: readonly string[]): Promise<void> {
+async function start(commands: readonly string[], installCommand: string): Promise<void> {
   await terminals.stopApplications();
   for (const command of commands) {
     if (command === 'npm install') {
-      npm(terminals.folder, 'install', '--prefer-offline', '--no-audit', '--no-fund', pack(installation.folder));
+      await terminals.run(toolchain.translate(`npm install ${pack(installation.folder)}`));
+      if (installCommand !== command) rmSync(join(terminals.folder, 'node_modules'), { recursive: true });
+      await terminals.run(toolchain.translate(installCommand));
     } else if (command.startsWith('docker run ')) await startServer(command);
-    else await terminals.startApplication(command, /^ready at /);
+    else await terminals.startApplication(toolchain.translate(command), /^ready at /);
   }
 }
 

@@ -11,7 +11,6 @@ import { createDriverHandle } from '../../../lib/backends/zookeeper/zookeeper.dr
 import { isLockError, LockManager } from '../../../lib/core/index.js';
 import { TcpProxy } from '../../support/proxies/tcp-proxy.js';
 import { ZooKeeperProxies } from '../../support/proxies/zookeeper-proxies.js';
-import { CLOSE_INHERITED } from '../../support/servers/close-inherited.js';
 import { until } from '../../support/time/until.js';
 
 /** The longest session that the server grants. It is for clients that never have to wait for a timeout. */
@@ -122,14 +121,14 @@ const scenarios: Readonly<Record<string, (server: string) => Promise<unknown>>> 
     return seen;
   },
 
-  async 'lost connections while child processes run that have closed inherited files'(server) {
-    // If the children kept the inherited files, the session would not come back, and the process would spin.
+  async 'lost connections while child processes run'(server) {
+    // If the children inherited the socket of the driver, the session would not come back, and the process would spin.
     const through = await startProxy(server);
     const manager = open(getAddress(through));
     await manager.run('child', () => undefined);
     const children = [];
     for (let n = 0; n < 3; n += 1) {
-      children.push(spawn('bash', ['-c', `${CLOSE_INHERITED} exec sleep 60`], { stdio: 'ignore' }));
+      children.push(spawn('sleep', ['60'], { stdio: 'ignore' }));
       await sleep(200);
       through.resetConnections();
       await manager.run(`child ${n}`, () => undefined);

@@ -17,7 +17,7 @@ describe('a process with the ZooKeeper driver', () => {
     ['closing when the connection is lost, while several claims wait', 'closed'],
     ['a session that is opened when a call fails with its connection', 5],
     ['requests right after the connection was reset', [true, true, true, true]],
-    ['lost connections while child processes run that have closed inherited files', 'idle'],
+    ['lost connections while child processes run', 'idle'],
     ['other sockets while a server does not answer', 3],
     ['other sockets after the event loop was blocked', 9],
     ['an address that cannot be reached, beside a server that answers', 8],
@@ -48,15 +48,15 @@ describe('a driver that cannot be loaded', () => {
     { message: "Cannot find package 'zookeeper' imported from /app/main.js", code: 'ERR_MODULE_NOT_FOUND' },
     { message: "Cannot find module 'zookeeper'", code: 'MODULE_NOT_FOUND' },
   ])('causes the advice to install it if it is missing: $message', async ({ message, code }) => {
-    await expect(failing(Object.assign(new Error(message), { code }))).rejects.toThrow(/npm install zookeeper/);
+    await expect(failing(Object.assign(new Error(message), { code }))).rejects.toThrow(/is not installed/);
   });
 
   it.each([
     { message: 'was compiled against a different Node.js version', code: 'ERR_DLOPEN_FAILED' },
     { message: 'No native build was found for platform=linux arch=x64', code: undefined },
-  ])('causes the advice to rebuild it: $message', async ({ message, code }) => {
+  ])('causes the advice to build it: $message', async ({ message, code }) => {
     const error = Object.assign(new Error(message), { code });
-    await expect(failing(error)).rejects.toThrow(/npm rebuild zookeeper/);
+    await expect(failing(error)).rejects.toThrow(/"postinstall": "nestjs-locked-build-zookeeper"/);
     await expect(failing(error)).rejects.toThrow(expect.objectContaining({ code: 'LOCK_CONFIG', cause: error }));
   });
 

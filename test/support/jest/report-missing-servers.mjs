@@ -1,6 +1,6 @@
-import { describeInstallation, findMissing, PROJECT_REQUIREMENTS } from '../../../tools/requirements.mjs';
+import { describeMissing, findMissing, PROJECT_REQUIREMENTS } from '../../../tools/requirements.mjs';
 
-/** Ends `npm test` with the suites that it has left out, and with the command that installs their servers. */
+/** Ends `npm test` with the suites that it has left out, and with the commands that install their servers. */
 export default function reportMissingServers() {
   const leftOut = Object.entries(PROJECT_REQUIREMENTS)
     .map(([project, requirements]) => ({ project, missing: findMissing(requirements) }))
@@ -11,7 +11,7 @@ export default function reportMissingServers() {
     'These suites were left out:',
     ...leftOut.map(({ project, missing }) => `  test/integration/${project} needs ${missing.join(', ')}`),
     '',
-    ...describeInstallation([...new Set(leftOut.flatMap(({ missing }) => missing))]),
+    ...Array.from(new Set(leftOut.flatMap(({ missing }) => missing)), describeMissing),
   ];
   console.error(lines.join('\n'));
 }

@@ -1,7 +1,6 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { requireProgram } from '../../../tools/requirements.mjs';
-import { CLOSE_INHERITED } from '../servers/close-inherited.js';
 
 /**
  * Kills a process, and removes its folder if it has one, when the process that started them has ended for any reason.
@@ -13,7 +12,7 @@ export class ProcessReaper {
 
   /** @param pid The ID of a process, or the negative ID of a process group. */
   constructor(pid: number, folder = '') {
-    const script = `${CLOSE_INHERITED} read -r _ || kill -9 -- "$1"; read -r _ || /bin/rm -rf "$2"`;
+    const script = 'read -r _ || kill -9 -- "$1"; read -r _ || /bin/rm -rf "$2"';
     // The reaper has a session of its own, because Ctrl+C must not end it first.
     this.shell = spawn(requireProgram('bash'), ['-c', script, 'process-reaper', String(pid), folder], {
       stdio: ['pipe', 'ignore', 'ignore'],

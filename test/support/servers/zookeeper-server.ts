@@ -2,7 +2,6 @@ import { writeFileSync } from 'node:fs';
 import { connect } from 'node:net';
 import { join } from 'node:path';
 import { requireProgram, zooKeeperClassPath } from '../../../tools/requirements.mjs';
-import { CLOSE_INHERITED } from './close-inherited.js';
 import { findFreePort } from './free-port.js';
 import { type ServerCommand, TestServer, startWithRetry } from './test-server.js';
 
@@ -92,10 +91,9 @@ export class ZooKeeperServer extends TestServer {
   protected command(): ServerCommand {
     const properties = Object.entries(this.properties).map(([name, value]) => `-D${name}=${value}`);
     const main = 'org.apache.zookeeper.server.quorum.QuorumPeerMain';
-    const java = [...JAVA, ...properties, '-cp', zooKeeperClassPath, main, this.configuration];
     return {
-      command: requireProgram('bash'),
-      args: ['-c', `${CLOSE_INHERITED} exec java "$@"`, 'zookeeper', ...java],
+      command: requireProgram('java'),
+      args: [...JAVA, ...properties, '-cp', zooKeeperClassPath, main, this.configuration],
       ...(this.waits && { isReady: () => this.isReady() }),
     };
   }

@@ -1,0 +1,3 @@
+# The postinstall script in package.json builds the driver.
+allowBuilds:
+  zookeeper: false
