@@ -110,7 +110,8 @@ class LockCoreModule {
  * additional LockModule needs a `name`.
  *
  * At startup, the module validates all locked methods. It throws a single LockConfigError that lists every invalid key
- * or option, every missing LockModule, and every instance that Nest did not create.
+ * or option, every missing LockModule, and every instance that Nest did not create. The startup also fails if the
+ * driver of the backend cannot be loaded. A server that does not answer only causes a warning.
  *
  * It also registers LockErrorFilter, which converts lock errors to responses: 423 if another caller holds the lock, and
  * 503 if the backend does not respond.

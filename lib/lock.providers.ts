@@ -37,7 +37,12 @@ export function createLockProviders(name: string): Provider[] {
     provideOnce({
       provide: getLockServiceToken(name),
       inject: [LOCK_MODULE_OPTIONS],
-      useFactory: (options: LockModuleOptions) => new LockService(createManagerOptions(options, name)),
+      useFactory: async (options: LockModuleOptions) => {
+        const managerOptions = createManagerOptions(options, name);
+        // A missing driver cannot heal, so it fails the startup, which stops a rolling deployment.
+        await managerOptions.backend.loadDriver?.();
+        return new LockService(managerOptions);
+      },
     }),
   ];
 }

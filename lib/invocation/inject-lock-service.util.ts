@@ -63,7 +63,8 @@ export function getInjectionAdvice(name: string): string {
   return (
     `Import ${formatModuleImport(name)} in the root module, or with isGlobal: false in the module of the class. Its ` +
     'options must not depend on the class, and Nest must create the instance: with new, useFactory or useValue it ' +
-    'does not.'
+    'does not. In that case, list the class in providers, or pass it the LockService and call ' +
+    'locks.run(key, callback) in place of the decorator.'
   );
 }
 

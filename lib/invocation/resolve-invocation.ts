@@ -39,6 +39,20 @@ const OPTION_RULES: OptionRules<LockedOptions> = {
   service: MODULE_NAME_RULE,
 };
 
+/** The texts that a template literal makes of a wrong value. See `normalizeComputedKeys`. */
+const KEY_MISTAKES = [
+  {
+    keyPattern: /^([a-z]+[^a-z\d])?undefined$/i,
+    inputPattern: /undefined/i,
+    problem: 'a value that is undefined. Check the arguments of this call.',
+  },
+  {
+    keyPattern: /\[object \w+\]/i,
+    inputPattern: /\[object \w+\]/i,
+    problem: 'an object or a promise. Use its ID, as in (order) => `order:${order.id}`, and await a promise first.',
+  },
+] as const;
+
 /** Defaults for validating options before the lock manager is known. Their values do not affect the result. */
 const PLACEHOLDER_DEFAULTS = { leaseMs: 1_000, waitMs: 0, encodeProcessInfo: () => undefined };
 
@@ -66,7 +80,7 @@ export function resolveLockedOptions(
       ...(!isSignalFunction && { signal }),
     };
     resolveLockRequest(runOptions, PLACEHOLDER_DEFAULTS, true);
-    const keys = typeof key === 'function' ? (key as ResolverFunction) : normalizeKeys(key as string);
+    const keys = typeof key === 'function' ? (key as ResolverFunction) : normalizeFixedKeys(key);
     const getSignal = isSignalFunction ? (signal as ResolverFunction) : undefined;
     lockedOptions = { options: Object.freeze(runOptions), onBusy, service, keys, getSignal };
   });
@@ -134,27 +148,44 @@ export function captureConfigError(operation: string, check: () => void): LockCo
 }
 
 /**
+ * Validates and normalizes keys that are written in a decorator.
+ *
+ * @throws LockConfigError if a key is invalid, or has a placeholder that nothing would replace.
+ */
+export function normalizeFixedKeys(fixedKeys: unknown): readonly string[] {
+  const keys = normalizeKeys(fixedKeys as string);
+  const template = keys.find((key) => key.includes('${'));
+  if (template === undefined) return keys;
+  throw new LockConfigError(
+    `key ${quote(template)} is fixed text, so all calls would share one lock. Pass a function, and use backticks: ` +
+      `(…) => \`${quote(template).slice(1, -1)}\``,
+    template,
+  );
+}
+
+/**
  * Validates and normalizes the result of a key function.
  *
  * A key that has only `undefined` after its prefix, such as `order:undefined`, is rejected, because all calls without
- * an id would share one lock. The exception is a call whose `input` contains the text "undefined". A key that also has
- * another value, such as `list:7:undefined`, is accepted, because the missing value may be an optional filter.
+ * an id would share one lock. A key that also has another value, such as `list:7:undefined`, is accepted, because the
+ * missing value may be an optional filter. A key that contains the text of an object, such as `[object Object]`, is
+ * always a mistake. The exception to both rules is a call whose `input` contains the text in question.
  *
  * @throws LockConfigError if a key is invalid.
  */
 export function normalizeComputedKeys(computedKeys: unknown, input: readonly unknown[]): readonly string[] {
   const keys = normalizeKeys(computedKeys as string);
-  const suspectKey = keys.find((item) => /^([a-z]+[^a-z\d])?undefined$/i.test(item));
-  if (suspectKey === undefined || hasUndefinedText(input)) return keys;
-  throw new LockConfigError(
-    `key ${quote(suspectKey)} was made of a value that is undefined. Check the arguments of this call.`,
-    suspectKey,
-  );
+  for (const { keyPattern, inputPattern, problem } of KEY_MISTAKES) {
+    const suspectKey = keys.find((key) => keyPattern.test(key));
+    if (suspectKey === undefined || containsText(input, inputPattern)) continue;
+    throw new LockConfigError(`key ${quote(suspectKey)} was made of ${problem}`, suspectKey);
+  }
+  return keys;
 }
 
-/** Returns whether a string in the value contains the text "undefined". */
-function hasUndefinedText(value: unknown, depth = 3): boolean {
-  if (typeof value === 'string') return /undefined/i.test(value);
+/** Returns whether a string in the value matches the pattern. */
+function containsText(value: unknown, pattern: RegExp, depth = 3): boolean {
+  if (typeof value === 'string') return pattern.test(value);
   if (typeof value !== 'object' || value === null || depth === 0) return false;
-  return Object.values(value).some((item) => hasUndefinedText(item, depth - 1));
+  return Object.values(value).some((item) => containsText(item, pattern, depth - 1));
 }

@@ -1,5 +1,6 @@
 import { LockConfigError } from '../errors/lock-config.error.js';
 import { quote, formatValue } from '../errors/messages.js';
+import { findForeignOptionAdvice } from './find-foreign-option-advice.js';
 
 /**
  * The allowed values of an option, as a description for the error message and as a predicate. `advice` is appended to
@@ -98,7 +99,9 @@ export function validateOptions<Name extends string>(
   assertOptionsObject(options, subject);
   for (const name of Object.keys(options)) {
     if (Object.hasOwn(rules, name) || Reflect.get(options, name) === undefined) continue;
-    throw createError(subject, `unknown option ${quote(name)}. The options are ${Object.keys(rules).join(', ')}.`);
+    const names = Object.keys(rules);
+    const advice = findForeignOptionAdvice(name, names) ?? `The options are ${names.join(', ')}.`;
+    throw createError(subject, `unknown option ${quote(name)}. ${advice}`);
   }
   for (const name in rules) {
     const [expected, isValid, details] = rules[name];
@@ -107,6 +110,26 @@ export function validateOptions<Name extends string>(
     const problem = describeInvalidOption(name, value, expected);
     throw createError(subject, details?.advice ? `${problem}. ${details.advice}` : problem);
   }
+}
+
+/**
+ * Validates the options of a backend as `validateOptions` does. If an address or a client was passed in their place,
+ * the error shows the right form.
+ *
+ * @param addressOption The option that takes the address of the server, such as `'url'`.
+ */
+export function validateBackendOptions<Name extends string>(
+  options: unknown,
+  rules: Readonly<Record<Name, OptionRule>>,
+  backend: string,
+  addressOption: NoInfer<Name>,
+): void {
+  const isClient = 'client' in rules && hasMethod(options, 'connect');
+  if (isClient || typeof options === 'string' || options instanceof URL) {
+    const form = `new ${backend}({ ${isClient ? 'client' : addressOption} })`;
+    throw createError(backend, `the argument must be an object with options. Write ${form}.`);
+  }
+  validateOptions(options, rules, backend);
 }
 
 /**

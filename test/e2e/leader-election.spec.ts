@@ -122,7 +122,7 @@ describe('@LeaderElection', () => {
   it.each<[key: string, options: object, message: string]>([
     ['', {}, 'Leader: key must not be an empty string'],
     ['one', { leaseMs: -5 }, 'Leader: leaseMs must be'],
-    ['one', { ttl: 5_000 }, 'Leader: unknown option "ttl". The options are leaseMs, service.'],
+    ['one', { ttl: 5_000 }, 'Leader: unknown option "ttl". Set leaseMs'],
   ])('fails the start if the key or an option is wrong: %j, %j', async (key, options, message) => {
     @Injectable()
     @LeaderElection(key, options)

@@ -151,6 +151,15 @@ describe('a key function', () => {
     expect(await service.refund('order', { id: 'undefined' }, ':')).toEqual(['order:undefined']);
   });
 
+  it('rejects a call whose key contains an object or a promise, unless the caller has sent that text', async () => {
+    const service = await orders();
+    for (const id of [{}, Promise.resolve('7'), [{}]]) {
+      const rejected = service.refund('shop:7:order', { id: id as never }, ':');
+      await expect(rejected).rejects.toThrow(/key "shop:7:order:\[object (Object|Promise)\]" was made of an object/);
+    }
+    expect(await service.refund('order', { id: '[object Object]' }, ':')).toEqual(['order:[object Object]']);
+  });
+
   it('may make keys that contain the text, if they have another value', async () => {
     const service = await orders();
     expect(await service.refund('list:7', {}, ':')).toEqual(['list:7:undefined']);

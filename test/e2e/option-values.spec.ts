@@ -1,6 +1,8 @@
 import { describe, expect, it } from '@jest/globals';
 import { type ConfigurableModuleAsyncOptions, type DynamicModule, Injectable, type Type } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
+import { Redis } from 'ioredis';
+import { MongoClient } from 'mongodb';
 import {
   LeaderElection,
   LockConfigError,
@@ -268,6 +270,46 @@ describeOptions('basicAuth', basicAuth, {
   valid: { user: 'ops', password: SECRET.repeat(3) },
   wrong: { user: `ops:${SECRET}`, password: 1234 },
   required: ['user', 'password'],
+});
+
+describe('an address or a client in place of the options of a backend', () => {
+  it.each<[string, new (options: never) => unknown]>([
+    ['new RedisBackend({ url })', RedisBackend],
+    ['new PostgresBackend({ url })', PostgresBackend],
+    ['new MysqlBackend({ url })', MysqlBackend],
+    ['new MongoBackend({ url })', MongoBackend],
+    ['new EtcdBackend({ url })', EtcdBackend],
+    ['new ZooKeeperBackend({ connect })', ZooKeeperBackend],
+    ['new SqliteBackend({ file })', SqliteBackend],
+  ])('is refused with the form %s', (form, Backend) => {
+    expect(() => new Backend(SECRET_URL as never)).toThrow(form);
+  });
+
+  it('is refused with the option client', () => {
+    expect(() => new RedisBackend(new Redis({ lazyConnect: true }) as never)).toThrow('new RedisBackend({ client })');
+    expect(() => new MongoBackend(new MongoClient('mongodb://a') as never)).toThrow('new MongoBackend({ client })');
+  });
+});
+
+describe('an option of another lock package', () => {
+  const inLocked = (options: never): unknown => startWithMethod(Locked('a', options) as never);
+  const inModule = (options: never): unknown => start([LockModule.forRoot(options)]);
+  const inReserve = (options: never): unknown => createLocks().reserve('a', options);
+
+  it.each<[string, string, (options: never) => unknown]>([
+    ['ttl', 'maxHoldMs', inLocked],
+    ['ttlMs', 'maxHoldMs', inLocked],
+    ['timeout', 'waitMs', inLocked],
+    ['retries', 'waitMs', inLocked],
+    ['retryCount', 'waitMs', inLocked],
+    ['ttl', 'leaseMs', inModule],
+    ['retries', 'waitMs', inModule],
+    ['ttl', 'ttlMs', inReserve],
+    ['timeout', 'timeoutMs', inReserve],
+  ])('%s is refused with the advice to set %s', async (name, replacement, use) => {
+    const refusal = Promise.resolve({ [name]: 5 } as never).then(use);
+    await expect(refusal).rejects.toThrow(new RegExp(`unknown option "${name}"\\..*[Ss]et ${replacement}\\b`));
+  });
 });
 
 describe('forRootAsync', () => {

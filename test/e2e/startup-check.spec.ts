@@ -12,7 +12,15 @@ import {
 import * as core from '@nestjs/core';
 import { ModuleRef, REQUEST } from '@nestjs/core';
 import { Cron, ScheduleModule, SchedulerRegistry } from '@nestjs/schedule';
-import { Locked, type LockedOptions, LockModule, LockService, OnOneInstance } from 'nestjs-locked';
+import {
+  LeaderElection,
+  Locked,
+  type LockedOptions,
+  LockInterceptor,
+  LockModule,
+  LockService,
+  OnOneInstance,
+} from 'nestjs-locked';
 import { MemoryBackend } from 'nestjs-locked/memory';
 import { ScheduleAdapter } from '../../lib/features/jobs/interop/schedule.adapter.js';
 import {
@@ -44,6 +52,7 @@ describe('an invalid key or option', () => {
   const cases: [key: string, options: LockedOptions][] = [
     ['', {}],
     [undefined as unknown as string, {}],
+    ['wallet:${id}', {}],
     ['key', { waitMs: -1 }],
     ['key', { onLost: 'ignored' as 'ignore' }],
     ['key', { service: '' }],
@@ -66,6 +75,38 @@ describe('an invalid key or option', () => {
       });
     },
   );
+});
+
+describe('a fixed key with a placeholder', () => {
+  it('fails the start also in a list, a job and a leader, and the error shows a function', async () => {
+    @Injectable()
+    @LeaderElection('leader:${name}')
+    class Wallets {
+      onLeadershipAcquired(): void {}
+
+      @Locked(['shop', 'wallet:${id}'])
+      async deposit(): Promise<void> {}
+
+      @Cron('0 0 * * *')
+      @OnOneInstance({ key: 'sync:${target}' })
+      async sync(): Promise<void> {}
+    }
+    const found = await problems({ imports: [ScheduleModule.forRoot()], providers: [Wallets] });
+    expect(found.toSorted()).toEqual([
+      expect.stringMatching(/^Wallets\.deposit: key "wallet:\$\{id\}" .* \(…\) => `wallet:\$\{id\}`/),
+      expect.stringMatching(/^Wallets\.sync: key "sync:.* => `/),
+      expect.stringMatching(/^Wallets: key "leader:.* => `/),
+    ]);
+    expect(() => LockInterceptor('cart:${user.id}')).toThrow('=> `cart:${user.id}`');
+  });
+});
+
+describe('LockService in the providers of a module', () => {
+  it('fails the start, and the error names LockModule', async () => {
+    expect(await problems({ providers: [LockService] })).toEqual([
+      expect.stringMatching(/Remove LockService from providers, and import LockModule\.forRoot\(\)/),
+    ]);
+  });
 });
 
 describe('an application with several mistakes', () => {
@@ -122,6 +163,11 @@ describe('an instance of a class with @Locked', () => {
   ])('fails the start if it comes from %s', async (_source, provider) => {
     const found = await problems({ providers: [provider] });
     expect(found).toEqual([expect.stringMatching(/^Wallets\.deposit in \w+ needs .* Nest must create the instance/)]);
+    expect(found[0]).toMatch(/list the class in providers.* locks\.run\(key, callback\)/);
+  });
+
+  it('shows the same remedies at the first call if a factory creates it later, as for each tenant', async () => {
+    await expect(new Wallets().deposit()).rejects.toThrow(/list the class in providers.* locks\.run\(key, callback\)/);
   });
 
   it('is accepted if Nest created it for a factory, or if a test replaced its locked methods', async () => {

@@ -113,6 +113,9 @@ export interface CasStore {
 
   /** Closes the connections and other resources that the store opened. */
   close?(): Promise<void>;
+
+  /** Loads the client library without using the network, so that a missing one fails the startup. */
+  loadDriver?(): Promise<void>;
 }
 
 /**

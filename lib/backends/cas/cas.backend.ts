@@ -143,6 +143,10 @@ export class CasBackend implements LockBackend {
     return this.context.writer.submit(key, { kind: 'remove', decide });
   }
 
+  async loadDriver(): Promise<void> {
+    await this.context.store.loadDriver?.();
+  }
+
   async close(): Promise<void> {
     this.context.isClosed = true;
     const { store, scheduler, sweeper } = this.context;

@@ -10,7 +10,7 @@ import {
   type OptionRules,
   requireOption,
   STRING_RULE,
-  validateOptions,
+  validateBackendOptions,
 } from '../../utils/validate-options.js';
 import {
   type CasStore,
@@ -118,7 +118,7 @@ export class EtcdStore implements CasStore {
 
   /** @throws LockConfigError if an option is invalid. */
   constructor(options: EtcdBackendOptions) {
-    validateOptions(options, OPTION_RULES, 'EtcdBackend');
+    validateBackendOptions(options, OPTION_RULES, 'EtcdBackend', 'url');
     const { url, prefix = DEFAULT_ETCD_PREFIX, username: name, password = '', tls } = options;
     const { commandTimeoutMs: timeoutMs = DEFAULT_COMMAND_TIMEOUT_MS } = options;
     if (name === undefined && password !== '')

@@ -93,7 +93,8 @@ function fromConnection(connection: MongooseConnectionLike): ClientSource {
 /** The class is imported only once, because Jest refuses an import between two tests, when a store may reconnect. */
 let importedClient: typeof MongoClient | undefined;
 
-async function importMongoClient(): Promise<typeof MongoClient> {
+/** @throws LockConfigError if the package `mongodb` cannot be loaded. */
+export async function importMongoClient(): Promise<typeof MongoClient> {
   // With the import inside a `try` block, esbuild treats the package as optional.
   try {
     return (importedClient ??= (await import(/* webpackIgnore: true */ 'mongodb')).MongoClient);

@@ -7,11 +7,12 @@ import {
   isName,
   MISSING_SETTING_ADVICE,
   type OptionRules,
-  validateOptions,
+  validateBackendOptions,
 } from '../../utils/validate-options.js';
 import type { CasEdit, CasStore, CasWrite, Version, VersionedValue, WriteResult } from '../cas/cas-store.interface.js';
 import { COMMAND_TIMEOUT_RULE, DRIFT_RATIO_RULE } from '../cas/utils/option-rules.js';
 import { Watchers } from '../cas/utils/watchers.js';
+import { importMongoClient } from './client-source.js';
 import { receiveChanges } from './mongo-change-stream.js';
 import { type Modification, MongoCollection } from './mongo-collection.js';
 import { MAX_CONCURRENT_COMMANDS, MongoConnection } from './mongo-connection.js';
@@ -65,12 +66,15 @@ export class MongoStore implements CasStore {
   private readonly connection: MongoConnection;
   private readonly collection: MongoCollection;
   private readonly watchers: Watchers;
+  /** Whether the store creates its own client. Otherwise, the application has loaded the driver. */
+  private readonly needsDriver: boolean;
   private hasBulkWrite = false;
 
   /** @throws LockConfigError if an option is invalid. */
   constructor(options: MongoBackendOptions) {
-    validateOptions(options, OPTION_RULES, 'MongoBackend');
+    validateBackendOptions(options, OPTION_RULES, 'MongoBackend', 'url');
     const { collection = DEFAULT_LOCK_TABLE } = options;
+    this.needsDriver = options.url !== undefined;
     this.connection = new MongoConnection(options);
     this.collection = new MongoCollection(this.connection, collection, ({ hasBulkWrite, hasChangeStreams }) => {
       this.hasBulkWrite = hasBulkWrite;
@@ -139,6 +143,10 @@ export class MongoStore implements CasStore {
 
   list(prefix: string, after?: string): AsyncIterable<string> {
     return this.collection.list(prefix, after);
+  }
+
+  async loadDriver(): Promise<void> {
+    if (this.needsDriver) await importMongoClient();
   }
 
   async close(): Promise<void> {

@@ -11,7 +11,7 @@ import { LockConfigError } from '../../errors/lock-config.error.js';
 import { type Clock, type Random, systemClock, systemRandom } from '../../utils/clock.js';
 import { ResponseTimeouts } from '../../utils/response-timeouts.js';
 import { CLUSTER_BUCKET_COUNT, getClusterBucketIndex } from './cluster-buckets.js';
-import { createIoredisDriver } from './drivers/ioredis.driver.js';
+import { createIoredisDriver, loadIoredis } from './drivers/ioredis.driver.js';
 import { createNodeRedisDriver } from './drivers/node-redis.driver.js';
 import type { RedisDriver } from './drivers/redis-driver.interface.js';
 import { RedisBucket } from './redis-bucket.js';
@@ -51,6 +51,8 @@ export class RedisBackend implements LockBackend {
   readonly records: RecordStore;
   /** The prefix of all keys and channels. */
   private readonly prefix: string;
+  /** Whether the backend creates its own client. Otherwise, the application has loaded the driver. */
+  private readonly needsDriver: boolean;
   private readonly onWarning: (warning: string) => void;
   private readonly reportedWarnings = new Set<string>();
   private readonly createContext: () => RedisContext;
@@ -74,6 +76,7 @@ export class RedisBackend implements LockBackend {
     const { clock = systemClock, random = systemRandom } = dependencies;
     this.onWarning = onWarning;
     this.prefix = prefix;
+    this.needsDriver = !('client' in connection);
     this.createContext = () => {
       const processId = random.id().slice(0, PROCESS_ID_LENGTH);
       const listeners: RedisTransportListeners = {
@@ -131,6 +134,10 @@ export class RedisBackend implements LockBackend {
   evict(key: string, id: string): Promise<boolean> {
     const bucket = this.getBucket(key);
     return bucket.call('evict', bucket.getQueueKey(key), id, (reply) => reply === 1);
+  }
+
+  async loadDriver(): Promise<void> {
+    if (this.needsDriver) await loadIoredis();
   }
 
   /** Checks the server now, which updates `warnings`. Rejects if it does not respond, or forbids what locks need. */

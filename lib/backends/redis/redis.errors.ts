@@ -27,6 +27,11 @@ const CONFIG_ERRORS = [
     'the server is in protected mode and accepts only local clients. Set a password, or turn protected mode off',
   ],
   [/certificate|altnames|wrong version number|SSL routines/i, 'no TLS connection. Check the certificates and the port'],
+  [
+    /DB index|SELECT is not allowed|Only 0th database/i,
+    'the server refuses the number of the database. A Cluster and many hosted servers have only database 0, so ' +
+      'remove the number from the URL or the options',
+  ],
   [/WRONGTYPE/, 'a key of the locks is used for something else. Set another prefix'],
   [/CROSSSLOT/, 'keys of one lock are in several hash slots: the prefix must not contain braces'],
   [

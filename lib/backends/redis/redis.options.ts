@@ -6,7 +6,7 @@ import {
   FUNCTION_RULE,
   isObject,
   type OptionRule,
-  validateOptions,
+  validateBackendOptions,
 } from '../../utils/validate-options.js';
 import { normalizeRedisUrl } from './redis-url.js';
 
@@ -91,7 +91,7 @@ const OPTION_RULES: Record<keyof RedisBackendOptions | ConnectionOption, OptionR
  * @internal
  */
 export function resolveOptions(options: RedisBackendOptions) {
-  validateOptions(options, OPTION_RULES, 'RedisBackend');
+  validateBackendOptions(options, OPTION_RULES, 'RedisBackend', 'url');
   const connection = resolveConnection(options);
   const { prefix = DEFAULT_REDIS_PREFIX, commandTimeoutMs = 1_000 } = options;
   const onWarning = options.onWarning ?? ((warning) => process.emitWarning(warning, 'RedisLockWarning'));

@@ -6,7 +6,7 @@ import {
   MISSING_SETTING_ADVICE,
   type OptionRule,
   type OptionRules,
-  validateOptions,
+  validateBackendOptions,
 } from '../../utils/validate-options.js';
 import { getErrorDetails } from '../cas/utils/classify-error.js';
 import { COMMAND_TIMEOUT_RULE, DEFAULT_COMMAND_TIMEOUT_MS, DRIFT_RATIO_RULE } from '../cas/utils/option-rules.js';
@@ -56,7 +56,7 @@ export function resolvePoolSettings<DriverOptions extends object>(
   const fail = (problem: string): never => {
     throw new LockConfigError(`${backendName}: ${problem}`);
   };
-  validateOptions(backendOptions, rules, backendName);
+  validateBackendOptions(backendOptions, rules, backendName, 'url');
   const { url, options, maxConnections = 4, commandTimeoutMs = DEFAULT_COMMAND_TIMEOUT_MS } = backendOptions;
   const source = url ?? options;
   if (source === undefined || (url !== undefined && options !== undefined))

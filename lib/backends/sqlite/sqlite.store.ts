@@ -11,7 +11,7 @@ import {
   MISSING_SETTING_ADVICE,
   type OptionRules,
   requireOption,
-  validateOptions,
+  validateBackendOptions,
 } from '../../utils/validate-options.js';
 import type { CasStore, CasWrite, VersionedValue, WriteResult } from '../cas/cas-store.interface.js';
 import type { ClockDriftOptions } from '../cas/cas.backend.js';
@@ -91,7 +91,7 @@ export class SqliteStore implements CasStore {
    * @throws LockConfigError if an option is invalid.
    */
   constructor(options: SqliteBackendOptions) {
-    validateOptions(options, OPTION_RULES, 'SqliteBackend');
+    validateBackendOptions(options, OPTION_RULES, 'SqliteBackend', 'file');
     this.path = resolve(options.file);
   }
 
@@ -111,6 +111,10 @@ export class SqliteStore implements CasStore {
 
   list(prefix: string, after?: string): AsyncIterable<string> {
     return listInPages(prefix, after, (...page) => this.runWithRetry((file) => file.list(...page)));
+  }
+
+  async loadDriver(): Promise<void> {
+    await loadSqlite();
   }
 
   async close(): Promise<void> {

@@ -17,7 +17,7 @@ import { type NodeContent, splitIntoBatches } from './zookeeper-client.js';
 import { ZooKeeperRecords } from './zookeeper-records.js';
 import { ZooKeeperRelay } from './zookeeper-relay.js';
 import type { ZooKeeperSession } from './zookeeper-session.js';
-import { createDriverHandle } from './zookeeper.driver.js';
+import { createDriverHandle, preloadDriver } from './zookeeper.driver.js';
 import { resolveOptions, type ZooKeeperBackendOptions } from './zookeeper.options.js';
 
 /** The maximum number of nodes that are requested together. */
@@ -124,6 +124,10 @@ export class ZooKeeperBackend implements LockBackend {
       Promise.all(claims.map(({ name }) => client.delete(`${queuePath}/${name}`))),
     );
     return deleted.includes(true);
+  }
+
+  loadDriver(): Promise<void> {
+    return preloadDriver();
   }
 
   async close(): Promise<void> {

@@ -7,6 +7,7 @@ import {
   type OptionRule,
   type OptionRules,
   requireOption,
+  validateBackendOptions,
   validateOptions,
 } from '../../utils/validate-options.js';
 
@@ -82,7 +83,7 @@ const OPTION_RULES: OptionRules<ZooKeeperBackendOptions> = {
  * @internal
  */
 export function resolveOptions(options: ZooKeeperBackendOptions): ZooKeeperSettings {
-  validateOptions(options, OPTION_RULES, 'ZooKeeperBackend');
+  validateBackendOptions(options, OPTION_RULES, 'ZooKeeperBackend', 'connect');
   const { connect, sessionTimeoutMs = 10_000, root = DEFAULT_ZOOKEEPER_ROOT, auth } = options;
   const slash = connect.indexOf('/');
   const hosts = slash === -1 ? connect : connect.slice(0, slash);

@@ -1,3 +1,4 @@
+import { LockConfigError } from '../../errors/lock-config.error.js';
 import {
   BOOLEAN_RULE,
   createInvalidOptionError,
@@ -111,6 +112,14 @@ export const MANAGER_OPTION_RULES: Record<keyof LockManagerOptions, OptionRule> 
  * @throws LockConfigError if an option is unknown or invalid.
  */
 export function resolveManagerOptions(options: LockManagerOptions): ResolvedManagerOptions {
+  // Nest passes no argument to a class that is listed as a provider.
+  if (options === undefined) {
+    throw new LockConfigError(
+      'A lock service was created without options. Remove LockService from providers, and import ' +
+        'LockModule.forRoot() in the root module. In a unit test, provide { provide: LockService, useValue: new ' +
+        'NoopLockService() } from nestjs-locked/testing. Without Nest, write new LockManager({ backend }).',
+    );
+  }
   validateOptions(options, MANAGER_OPTION_RULES);
   const { leaseMs = 10_000, waitMs = DEFAULT_WAIT_MS, drainMs = 10_000 } = options;
   const { maxLocalHandOffs = 16, maxWaiters = 10_000 } = options;

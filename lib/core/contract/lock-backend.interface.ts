@@ -102,6 +102,12 @@ export interface LockBackend {
   updateReservation?(request: ReservationRequest): MaybePromise<ReservationResponse>;
 
   /**
+   * Loads the client library, if the backend would otherwise load it at its first request. LockModule awaits this
+   * method, and fails the startup if it rejects. It must not use the network.
+   */
+  loadDriver?(): Promise<void>;
+
+  /**
    * Runs the checks of the server that otherwise run in the background, and resolves when `warnings` is complete.
    * Rejects if the server cannot grant locks, for example because a permission is missing. The command `check` calls
    * this method. A backend that checks its server before the first request does not need it.

@@ -2,10 +2,11 @@ import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import { afterAll, beforeAll, describe, expect, jest } from '@jest/globals';
 import { type Redis } from 'ioredis';
+import { Redis as Redis5 } from 'ioredis5';
 import { createClient } from 'redis';
 import { type RedisConnection } from '../../../lib/backends/redis/index.js';
 import { LockConfigError } from '../../../lib/index.js';
-import { it, type TestRedis, untilWaiting } from '../../support/backends/test-redis.js';
+import { it, startSingleNodeCluster, type TestRedis, untilWaiting } from '../../support/backends/test-redis.js';
 import { until } from '../../support/time/until.js';
 
 const CLIENTS: Record<string, (url: string) => RedisConnection> = {
@@ -101,6 +102,29 @@ describe.each(Object.entries(CLIENTS))('the Redis backend with %s', (_name, conn
     const locks = redis.manager({ via: connectTo(redis.server.url) });
     await locks.backend.close?.();
     await expectConfigError(locks.acquire('a'), 'Create a new backend');
+  });
+});
+
+describe.each<[string, (url: string) => RedisConnection]>([
+  ...Object.entries(CLIENTS),
+  [
+    // This client is ready before the server has answered SELECT.
+    'ioredis 5 without a ready check',
+    (url) => ({
+      client: new Redis5(url, { lazyConnect: true, enableReadyCheck: false, disableClientInfo: true }) as never,
+    }),
+  ],
+])('a database number that the server refuses, with %s', (_name, connectTo) => {
+  it('is a configuration error, and no script runs in database 0', async (redis) => {
+    const server = await redis.startOtherServer({ databases: '1' });
+    const locks = redis.manager({ via: connectTo(`${server.url}/1`) });
+    await expectConfigError(locks.acquire('a', { waitMs: 0 }), 'refuses the number of the database');
+    expect(await server.admin.info('commandstats')).not.toContain('cmdstat_eval');
+  });
+
+  it('is a configuration error on a node of a Cluster', async (redis) => {
+    const { url } = await startSingleNodeCluster(redis);
+    await expectConfigError(redis.manager({ via: connectTo(`${url}/1`) }).acquire('a'), 'number of the database');
   });
 });
 

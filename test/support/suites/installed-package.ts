@@ -29,11 +29,25 @@ try {
 }
 `;
 
-const WITHOUT_ZOOKEEPER = `
-const { LockManager, isLockError } = require('nestjs-locked');
-const { ZooKeeperBackend } = require('nestjs-locked/zookeeper');
-const locks = new LockManager({ backend: new ZooKeeperBackend({ connect: '127.0.0.1:1' }) });
-locks.run('key', () => 'ran').catch((error) => console.log(isLockError(error), error.code, error.message)).finally(() => locks.close());
+/** Starts an application with each backend that loads its driver late, and prints why it does not start. */
+const WITHOUT_DRIVERS = `
+const { NestFactory } = require('@nestjs/core');
+const { LockModule } = require('nestjs-locked');
+const backends = [
+  new (require('nestjs-locked/redis').RedisBackend)({ url: 'redis://127.0.0.1:1' }),
+  new (require('nestjs-locked/mongodb').MongoBackend)({ url: 'mongodb://127.0.0.1:1/shop' }),
+  new (require('nestjs-locked/zookeeper').ZooKeeperBackend)({ connect: '127.0.0.1:1' }),
+  new (require('nestjs-locked/sqlite').SqliteBackend)({ file: 'locks.sqlite' }),
+];
+// As on Node.js 20, which does not have node:sqlite.
+process.getBuiltinModule = () => undefined;
+(async () => {
+  for (const backend of backends) {
+    await NestFactory.createApplicationContext(LockModule.forRoot({ backend }), { logger: false, abortOnError: false })
+      .then((app) => app.close().then(() => 'started'), (error) => error.code + ' ' + error.message.split('\\n')[0])
+      .then(console.log);
+  }
+})();
 `;
 
 const TYPES_OF_ZOOKEEPER = `
@@ -42,6 +56,18 @@ import { ZooKeeperBackend } from 'nestjs-locked/zookeeper';
 export const backend: LockBackend = new ZooKeeperBackend({ connect: '', auth: { user: '', password: '' } });
 // @ts-expect-error connect is required
 void new ZooKeeperBackend({});
+`;
+
+const KEY_FUNCTIONS = `
+import { Locked } from 'nestjs-locked';
+export class Orders {
+  @Locked((order) => 'order:' + order.id) async untyped(order: { id: number }) {}
+  @Locked((id, page) => 'order:' + id + page) async optional(id: number, page?: number) {}
+  @Locked((id: number) => 'order:' + id) async loose(id: any) {}
+  @Locked<Orders['inferred']>((id) => id.toFixed()) async inferred(id: number) {}
+  @Locked((id: string) => 'order:' + id) async otherType(id: number) {}
+  @Locked((id) => 'order:' + id) synchronous(id: number) {}
+}
 `;
 
 const { exports } = readPackageJson();
@@ -101,12 +127,27 @@ export function testInstalledPackage(
     );
   });
 
-  it('reports the missing driver of ZooKeeper when a lock is requested, and has the types of its backend', () => {
-    installed.write('zookeeper.cjs', WITHOUT_ZOOKEEPER);
-    expect(installed.run('zookeeper.cjs')).toMatch(
-      /^true LOCK_CONFIG the ZooKeeper driver is not installed. Run npm install zookeeper/,
-    );
-    typeCheck(TYPES_OF_ZOOKEEPER);
+  it('does not start with a backend whose driver is missing', () => {
+    installed.write('drivers.cjs', WITHOUT_DRIVERS);
+    expect(installed.run('drivers.cjs').trim().split('\n')).toEqual([
+      expect.stringMatching(/^LOCK_CONFIG .* npm install ioredis/),
+      expect.stringMatching(/^LOCK_CONFIG .* npm install mongodb/),
+      expect.stringMatching(/^LOCK_CONFIG the ZooKeeper driver is not installed.*nestjs-locked-build-zookeeper/),
+      expect.stringMatching(/^LOCK_CONFIG .* install and build the package better-sqlite3/),
+    ]);
+    expect(() => installed.run('--eval', "import('nestjs-locked/postgres')")).toThrow("'pg'");
+    expect(() => installed.run('--eval', "import('nestjs-locked/mysql')")).toThrow("'mysql2'");
+  });
+
+  it('has the types of the ZooKeeper backend without its driver', () => typeCheck(TYPES_OF_ZOOKEEPER));
+
+  it('compiles a key function without types, and reports each mistake in one line', () => {
+    installed.write('keys.ts', KEY_FUNCTIONS);
+    const errors = /^keys\.ts.*\n(?: .*\n)*/gm;
+    expect(getCompilerOutput('keys.ts').match(errors)).toEqual([
+      expect.stringMatching(/^keys\.ts\(8,.*KeyFunctionMustFitTheParametersOfTheMethod.*\n$/),
+      expect.stringMatching(/^keys\.ts\(9,.*LockedMethodMustBeAsynchronous.*\n$/),
+    ]);
   });
 
   describe('and with the optional peers', () => {
@@ -133,6 +174,15 @@ export function testInstalledPackage(
   function typeCheck(text: string): void {
     installed.write('types.ts', text);
     compile('types.ts', { module: 'NodeNext', noEmit: true });
+  }
+
+  function getCompilerOutput(file: string): string {
+    try {
+      compile(file, { module: 'NodeNext', noEmit: true });
+      return '';
+    } catch (error) {
+      return String(error);
+    }
   }
 
   function compile(file: string, options: object): void {

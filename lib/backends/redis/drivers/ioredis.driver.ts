@@ -79,8 +79,7 @@ export function createIoredisDriver(connection: IoredisConnection): RedisDriver 
   if ('client' in connection && connection.client.isCluster) {
     return createClusterDriver(connection.client as Cluster);
   }
-  ioredisImport ??= importIoredis();
-  ioredisImport.catch(() => undefined);
+  loadIoredis().catch(() => undefined);
   /** The sentinel that has answered last, and those that it has reported. */
   let knownSentinels: Sentinels = [];
   return {
@@ -95,6 +94,11 @@ export function createIoredisDriver(connection: IoredisConnection): RedisDriver 
       return client;
     },
   };
+}
+
+/** @throws LockConfigError if the package `ioredis` cannot be loaded. */
+export function loadIoredis(): Promise<typeof Redis> {
+  return (ioredisImport ??= importIoredis());
 }
 
 async function importIoredis(): Promise<typeof Redis> {
@@ -131,7 +135,7 @@ async function createClient(
     );
     return assertNotMock(client.duplicate({ ...OPTION_OVERRIDES, ...sentinels }));
   }
-  const Redis = await ioredisImport!;
+  const Redis = await loadIoredis();
   if (typeof Redis !== 'function') throw createMockError();
   // Parse the URL into options first, because ioredis would give the query parameters of the URL precedence over
   // `OPTION_OVERRIDES`.
@@ -278,6 +282,8 @@ async function connect(redis: Redis, listeners: ClientListeners, signal: AbortSi
   redis.on('smessage', onMessage);
   redis.on('moved', () => onError(new Error('another server has the hash slot now')));
   await redis.connect();
+  // Without a ready check, ioredis 5 does not wait for the reply to its SELECT, and stays in database 0 if that fails.
+  if (redis.options.db && !redis.options.enableReadyCheck) await redis.select(redis.options.db);
   // `call` accepts the arguments as one array, which is much faster than spreading 400 arguments.
   return { send: redis.call.bind(redis) as DriverClient['send'] };
 }

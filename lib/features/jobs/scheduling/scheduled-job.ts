@@ -5,7 +5,7 @@ import { LockConfigError } from '../../../errors/lock-config.error.js';
 import { copyMethodMetadata, type Method, walkPrototypeChain } from '../../../interop/wrap-method.util.js';
 import { injectLockService } from '../../../invocation/inject-lock-service.util.js';
 import { addLockDeclaration } from '../../../invocation/locked-metadata.util.js';
-import { captureConfigError } from '../../../invocation/resolve-invocation.js';
+import { captureConfigError, normalizeFixedKeys } from '../../../invocation/resolve-invocation.js';
 import { DEFAULT_MODULE_NAME } from '../../../lock.constants.js';
 import { ProviderMap } from '../../../utils/provider-map.js';
 import { type OptionRule, validateOptions } from '../../../utils/validate-options.js';
@@ -132,7 +132,10 @@ function describeDecorator(
   const optionsError = captureConfigError(operation, () => validateOptions(options, rules));
   const { key, service = DEFAULT_MODULE_NAME } = optionsError === undefined ? options : {};
   const configError =
-    optionsError ?? (typeof key === 'string' ? captureConfigError(operation, () => validateJobKey(key)) : undefined);
+    optionsError ??
+    captureConfigError(operation, () => {
+      if (typeof key === 'string') normalizeFixedKeys(key).forEach(validateJobKey);
+    });
   const getDefaultKey = (instance: object): string => findJob?.()?.getKey(instance) ?? getOperation(instance, name);
   const isNamedByClass = (): boolean => key === undefined && (findJob?.()?.isNamedByClass?.() ?? true);
   const resolveKey = key === undefined ? getDefaultKey : createKeyResolver(key);

@@ -31,7 +31,7 @@ describe('the option transaction', () => {
     ['yes', 'transaction must be true, false or an object with options'],
     [null, 'transaction must be true, false or an object with options'],
     [['SERIALIZABLE'], 'transaction must be true, false or an object with options'],
-    [{ timeout: 1 }, 'unknown option "timeout". The options are isolationLevel, timeoutMs.'],
+    [{ timeout: 1 }, 'unknown option "timeout". Set timeoutMs'],
     [
       { isolationLevel: 'Serializable' },
       "isolationLevel must be 'READ COMMITTED', 'REPEATABLE READ' or 'SERIALIZABLE'",
