@@ -30,6 +30,7 @@ if (!canLoad() || (isLinux && !existsSync(marker))) {
   if (!canLoad()) fail('the driver did not compile. It needs npm, python3, make and g++.');
   // The folder is missing if the driver has a prebuilt binary for this system.
   if (existsSync(buildFolder)) writeFileSync(marker, '');
+  console.error('The ZooKeeper driver is ready.');
 }
 
 function findDriver() {
@@ -52,8 +53,7 @@ function compile() {
   console.error(`Compiling the ZooKeeper driver for Node.js ${process.version}. This takes about a minute.`);
   // The script would keep any build that it can load.
   rmSync(buildFolder, { recursive: true, force: true });
-  const header = join(driver, 'nestjs-locked.h');
-  writeFileSync(header, HEADER);
+  writeFileSync(join(driver, 'nestjs-locked.h'), HEADER);
   const { PATH = '', CPPFLAGS = '', CXXFLAGS = '' } = process.env;
   const nodeFolder = dirname(dirname(process.execPath));
   const env = {
@@ -64,7 +64,9 @@ function compile() {
     ...process.env,
     PATH: `${dirname(process.execPath)}${delimiter}${PATH}`,
     CPPFLAGS: isLinux ? `${CPPFLAGS} -DSOCK_CLOEXEC_ENABLED` : CPPFLAGS,
-    CXXFLAGS: `${CXXFLAGS} -include "${header}"`,
+    CXXFLAGS: `${CXXFLAGS} -include nestjs-locked.h`,
+    // The flags cannot contain a quoted path, which the script `configure` of the driver misreads.
+    CPLUS_INCLUDE_PATH: [driver, process.env.CPLUS_INCLUDE_PATH].filter(Boolean).join(delimiter),
   };
   spawnSync('npm run install', { cwd: driver, env, shell: true, stdio: 'inherit' });
 }

@@ -9,6 +9,7 @@ import {
   type Type,
 } from '@nestjs/common';
 import { APP_FILTER, DiscoveryModule, DiscoveryService, HttpAdapterHost, ModulesContainer } from '@nestjs/core';
+import type { ForeignOptions } from './core/api/lock-options.interface.js';
 import { detectDuplicatePackage } from './discovery/detect-duplicate-package.js';
 import { HandlerWrapper } from './discovery/handler-wrapper.js';
 import { LockExplorer } from './discovery/lock.explorer.js';
@@ -129,7 +130,7 @@ export class LockModule extends ConfigurableModuleClass {
    * @throws LockConfigError if an option is invalid. `name` and `isGlobal` are checked immediately, all other options
    * at startup.
    */
-  static override forRoot(options: typeof OPTIONS_TYPE = {}): DynamicModule {
+  static override forRoot(options: typeof OPTIONS_TYPE & ForeignOptions = {}): DynamicModule {
     assertOptionsObject(options, 'LockModule');
     validateOptions({ name: options.name, isGlobal: options.isGlobal }, EXTRA_RULES, 'LockModule');
     return addFeatures(super.forRoot(options), options.name);

@@ -19,6 +19,7 @@ import { type LockInfo, toLockInfo } from './api/lock-info.js';
 import type { LockManagerInternals } from './api/lock-manager-internals.interface.js';
 import type {
   AcquireOptions,
+  ForeignOptions,
   LeaderOptions,
   LockKeys,
   LockManagerOptions,
@@ -151,7 +152,7 @@ export class LockManager {
    * @throws LockConfigError if a key or an option is invalid.
    * @throws the reason of `signal` if the signal aborts before the lock is acquired.
    */
-  acquire(keys: LockKeys, options?: AcquireOptions): Promise<Lock> {
+  acquire(keys: LockKeys, options?: AcquireOptions & ForeignOptions): Promise<Lock> {
     return this.acquireWithDefaults(keys, options, this.options);
   }
 
@@ -162,7 +163,7 @@ export class LockManager {
    * To wait for a lock, set `waitMs` instead of calling this method in a loop. A loop without a delay can starve a
    * holder in the same process.
    */
-  async tryAcquire(keys: LockKeys, options: AcquireOptions = {}): Promise<Lock | null> {
+  async tryAcquire(keys: LockKeys, options: AcquireOptions & ForeignOptions = {}): Promise<Lock | null> {
     try {
       return await this.acquireWithDefaults(keys, options, { ...this.options, waitMs: 0 });
     } catch (error) {
@@ -183,12 +184,14 @@ export class LockManager {
    * @throws all errors that `acquire` throws.
    */
   run<T>(keys: LockKeys, body: Body<T>): Promise<T>;
-  run<T>(keys: LockKeys, options: RunOptions, body: Body<T>): Promise<T>;
+  run<T>(keys: LockKeys, options: RunOptions & ForeignOptions, body: Body<T>): Promise<T>;
   run<T>(keys: LockKeys, optionsOrBody: RunOptions | Body<T> | undefined, maybeBody?: Body<T>): Promise<T> {
     const body = typeof optionsOrBody === 'function' ? optionsOrBody : maybeBody;
     const options = typeof optionsOrBody === 'function' || optionsOrBody === undefined ? NO_OPTIONS : optionsOrBody;
     try {
       if (typeof body !== 'function') throw new LockConfigError('run(key, options, body): body must be a function');
+      if (body !== maybeBody && maybeBody !== undefined)
+        throw new LockConfigError('run(key, options, body): the options must come before the body');
       const request = this.resolveRunOptions(options);
       return this.acquireAndRun(normalizeKeys(keys), request, body);
     } catch (error) {

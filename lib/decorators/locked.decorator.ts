@@ -1,4 +1,5 @@
 import 'reflect-metadata';
+import type { ForeignOptions, LockKeys } from '../core/api/lock-options.interface.js';
 import { LockConfigError } from '../errors/lock-config.error.js';
 import { isEventListener } from '../interop/event-emitter.adapter.js';
 import { copyMethodMetadata, type Method } from '../interop/wrap-method.util.js';
@@ -11,6 +12,8 @@ import { runAsPromise, selectResultHandler } from '../invocation/result-handlers
 import type {
   AllowedOnBusy,
   AnyLiteral,
+  AnyResolver,
+  AnySignal,
   InferredOnBusy,
   LockableMethod,
   LockedDecorator,
@@ -54,13 +57,13 @@ import type {
  * thrown earlier, when the class is defined.
  */
 export function Locked<
-  const Key extends LockKeysOrResolver,
+  const Key extends LockKeys | AnyResolver<LockKeys>,
   Policy extends 'throw' | 'skip' = 'throw',
   Fallback extends AnyLiteral = NoFallback,
-  Signal extends LockSignal = LockSignal,
+  Signal extends AnySignal = AnySignal,
 >(
   key: Key,
-  options?: LockedOptions<Policy | ((busy: LockBusyContext) => Fallback), Signal>,
+  options?: LockedOptions<Policy | ((busy: LockBusyContext) => Fallback), Signal> & ForeignOptions,
 ): LockedDecorator<Key, InferredOnBusy<Policy, Fallback>, Signal>;
 /**
  * Runs a method under a lock, as `@Locked(key, options)` does, and infers the types of the arguments from the method:
@@ -68,7 +71,7 @@ export function Locked<
  */
 export function Locked<Method extends LockableMethod>(
   key: LockKeysOrResolver<Parameters<Method>>,
-  options?: LockedOptions<AllowedOnBusy<Method>, LockSignal<Parameters<Method>>>,
+  options?: LockedOptions<AllowedOnBusy<Method>, LockSignal<Parameters<Method>>> & ForeignOptions,
 ): LockedDecorator<(...args: Parameters<Method>) => string, (busy: LockBusyContext) => ResultValue<Method>>;
 export function Locked(key: unknown, options: LockedOptions<OnBusy, LockSignal> = {}): unknown {
   return (target: object, name: string | symbol, descriptor?: PropertyDescriptor): PropertyDescriptor => {

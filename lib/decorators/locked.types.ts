@@ -1,6 +1,6 @@
 import type { Observable } from 'rxjs';
 import type { LockKeys } from '../core/api/lock-options.interface.js';
-import type { LockBusyContext, Undeclared } from '../invocation/locked-options.interface.js';
+import type { LockBusyContext } from '../invocation/locked-options.interface.js';
 
 /** The return types that a locked method may have. They are all asynchronous, because a call may wait for the lock. */
 export type AsyncResult<Result = unknown> = PromiseLike<Result> | Observable<Result> | AsyncIterable<Result>;
@@ -16,11 +16,23 @@ export type ResultValue<Method> = Method extends (...args: never[]) => infer Ret
 
 /**
  * The `key` argument of `@Locked`: a string, a list of strings that are locked together, or a function that computes
- * one of these from the method's arguments. In a regular `function`, `this` is the instance. The compiler does not
- * check a parameter that has no declared type.
+ * one of these from the method's arguments. In a regular `function`, `this` is the instance.
  */
-export type LockKeysOrResolver<Args extends readonly unknown[] = Undeclared[]> =
-  LockKeys | ((this: Undeclared, ...args: Args) => LockKeys);
+export type LockKeysOrResolver<Args extends readonly unknown[] = never[]> =
+  LockKeys | ((this: never, ...args: Args) => LockKeys);
+
+/**
+ * The type of a parameter of a key function or a signal function that declares none. The compiler checks these
+ * functions before it looks at the method. With `unknown`, `(order) => order.id` would not compile.
+ */
+// oxlint-disable-next-line typescript/no-explicit-any
+type Undeclared = any;
+
+/** Any function with this result. As the type of a method, it also matches parameters of the type `never`. */
+export type AnyResolver<Result> = { resolve(this: Undeclared, ...args: Undeclared[]): Result }['resolve'];
+
+/** Any value of the option `signal`. */
+export type AnySignal = AbortSignal | AnyResolver<AbortSignal | undefined>;
 
 /**
  * Matches any value. As a constraint, it makes the compiler infer the result of `() => 'busy'` as `'busy'` instead of
@@ -141,12 +153,15 @@ type RequiredThis<Resolver> = Resolver extends (this: infer This, ...args: never
  * have further parameters.
  */
 type RequiredArguments<Resolver> = Resolver extends (this: never, ...args: infer Args) => unknown
-  ? [...DeclaredArguments<Args>, ...unknown[]]
+  ? [...Args, ...unknown[]] | [...DeclaredArguments<Args>, ...unknown[]]
   : unknown[];
 
-/** Removes the last parameters as long as they have no declared type, because they may be optional in the method. */
+/**
+ * Removes the last parameters as long as their type is `any`, because they may be optional in the method. The compiler
+ * cannot decide this for the type parameter of a class, so `RequiredArguments` also accepts the whole list.
+ */
 type DeclaredArguments<Args extends readonly unknown[]> = Args extends readonly [...infer Others, infer Last]
-  ? unknown extends Last
+  ? 0 extends 1 & Last
     ? DeclaredArguments<Others>
     : Args
   : Args;

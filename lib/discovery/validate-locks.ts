@@ -5,7 +5,12 @@ import { getLockModules, type ImportedLockModule } from '../get-lock-modules.uti
 import { isQueueListener } from '../interop/bull.adapter.js';
 import { GATEWAY_HOOKS, isGateway } from '../interop/websockets.adapter.js';
 import { findMethod } from '../interop/wrap-method.util.js';
-import { describeMissingService, getInjectionAdvice, hasLockService } from '../invocation/inject-lock-service.util.js';
+import {
+  describeMissingService,
+  getImportAdvice,
+  getInjectionAdvice,
+  hasLockService,
+} from '../invocation/inject-lock-service.util.js';
 import { type DecoratorUsage, getLockDeclarations } from '../invocation/locked-metadata.util.js';
 import { isSameProvider } from '../utils/provider-map.js';
 
@@ -59,10 +64,13 @@ function getMethodError(
   if (configError !== undefined) return configError.message;
   // An overridden method may never be called, unless the package calls it.
   if (overriddenIn !== undefined && declaration.locksMethod) return undefined;
-  const hasService =
-    instance === undefined ? lockModules.some(({ name }) => name === service) : hasLockService(instance, service);
+  const isImported = lockModules.some(({ name }) => name === service);
+  const hasService = instance === undefined ? isImported : hasLockService(instance, service);
   const operation = `${declaration.operation} in ${module}`;
-  if (!hasService) return `${describeMissingService(operation, service)} ${getInjectionAdvice(service)}`;
+  if (!hasService) {
+    const advice = isImported ? getInjectionAdvice(service) : getImportAdvice(service);
+    return `${describeMissingService(operation, service)} ${advice}`;
+  }
   if (!transaction || hasTransactions(lockModules, service)) return undefined;
   return (
     `${operation} has transaction: true, but its LockModule has no option transactions. ` +

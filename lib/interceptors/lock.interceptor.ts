@@ -8,7 +8,7 @@ import {
   type Type,
 } from '@nestjs/common';
 import { concatAll, defer, lastValueFrom, map, mergeMap, Observable, type ObservableInput } from 'rxjs';
-import type { LockKeys } from '../core/api/lock-options.interface.js';
+import type { ForeignOptions, LockKeys } from '../core/api/lock-options.interface.js';
 import { ClientConnection } from '../invocation/client-connection.js';
 import { injectLockService } from '../invocation/inject-lock-service.util.js';
 import { addLockDeclaration } from '../invocation/locked-metadata.util.js';
@@ -52,7 +52,7 @@ import { callHandlerInScope } from './wrap-route-handlers.js';
  */
 export function LockInterceptor(
   key: LockKeys | ((context: ExecutionContext) => LockKeys),
-  options: LockedOptions<OnBusy, LockSignal<[context: ExecutionContext]>> = {},
+  options: LockedOptions<OnBusy, LockSignal<[context: ExecutionContext]>> & ForeignOptions = {},
 ): Type<NestInterceptor> {
   const operation = 'LockInterceptor';
   const lockedOptions = resolveLockedOptions(operation, key, options);

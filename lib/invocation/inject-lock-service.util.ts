@@ -58,13 +58,17 @@ export function describeMissingService(operation: string, name: string): string 
   return `${operation} needs the lock service '${name}', but that service was not injected.`;
 }
 
-/** Returns what an application must do so that Nest injects the lock service with this name. */
+/** Returns what an application must import so that Nest can inject the lock service with this name. */
+export function getImportAdvice(name: string): string {
+  return `Import ${formatModuleImport(name)} in the root module, or with isGlobal: false in the module of the class.`;
+}
+
+/** Returns all that an application must do so that Nest injects the lock service with this name. */
 export function getInjectionAdvice(name: string): string {
   return (
-    `Import ${formatModuleImport(name)} in the root module, or with isGlobal: false in the module of the class. Its ` +
-    'options must not depend on the class, and Nest must create the instance: with new, useFactory or useValue it ' +
-    'does not. In that case, list the class in providers, or pass it the LockService and call ' +
-    'locks.run(key, callback) in place of the decorator.'
+    'Nest must create the instance, so replace new, useFactory or useValue with providers: [TheClass]. If you need ' +
+    'the factory, pass it the LockService, and call locks.run(key, callback) in place of the decorator. Otherwise, ' +
+    `check the module. ${getImportAdvice(name)} Its options must not depend on the class.`
   );
 }
 

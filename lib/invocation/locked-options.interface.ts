@@ -2,17 +2,10 @@ import type { RunOptions } from '../core/api/lock-options.interface.js';
 import type { LockNotAcquiredError } from '../errors/lock-not-acquired.error.js';
 
 /**
- * The type of a parameter of a key function or a signal function that declares none. The compiler checks these
- * functions before it looks at the method. With `unknown`, `(order) => order.id` would not compile.
- */
-// oxlint-disable-next-line typescript/no-explicit-any
-export type Undeclared = any;
-
-/**
  * Aborts the wait for a lock. The value is one AbortSignal for all calls, or a function that returns a signal per call.
  */
-export type LockSignal<Args extends readonly unknown[] = Undeclared[]> =
-  AbortSignal | ((this: Undeclared, ...args: Args) => AbortSignal | undefined);
+export type LockSignal<Args extends readonly unknown[] = never[]> =
+  AbortSignal | ((this: never, ...args: Args) => AbortSignal | undefined);
 
 /** Options of `@Locked` and `LockInterceptor`. All durations are in milliseconds. */
 export interface LockedOptions<OnBusyOption extends OnBusy = OnBusy, Signal = AbortSignal> extends Omit<

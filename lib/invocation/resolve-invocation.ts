@@ -39,7 +39,7 @@ const OPTION_RULES: OptionRules<LockedOptions> = {
   service: MODULE_NAME_RULE,
 };
 
-/** The texts that a template literal makes of a wrong value. See `normalizeComputedKeys`. */
+/** The texts that show a mistake in a key function. See `normalizeComputedKeys`. */
 const KEY_MISTAKES = [
   {
     keyPattern: /^([a-z]+[^a-z\d])?undefined$/i,
@@ -50,6 +50,11 @@ const KEY_MISTAKES = [
     keyPattern: /\[object \w+\]/i,
     inputPattern: /\[object \w+\]/i,
     problem: 'an object or a promise. Use its ID, as in (order) => `order:${order.id}`, and await a promise first.',
+  },
+  {
+    keyPattern: /\$\{.+\}/,
+    inputPattern: /\$\{/,
+    problem: 'a string in plain quotes, so all calls would share one lock. Use backticks in the key function.',
   },
 ] as const;
 
@@ -168,8 +173,8 @@ export function normalizeFixedKeys(fixedKeys: unknown): readonly string[] {
  *
  * A key that has only `undefined` after its prefix, such as `order:undefined`, is rejected, because all calls without
  * an id would share one lock. A key that also has another value, such as `list:7:undefined`, is accepted, because the
- * missing value may be an optional filter. A key that contains the text of an object, such as `[object Object]`, is
- * always a mistake. The exception to both rules is a call whose `input` contains the text in question.
+ * missing value may be an optional filter. A key that contains the text of an object, such as `[object Object]`, or
+ * a placeholder is also rejected. The exception to these rules is a call whose `input` contains the text in question.
  *
  * @throws LockConfigError if a key is invalid.
  */

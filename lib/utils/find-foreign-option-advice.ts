@@ -21,6 +21,7 @@ const FOREIGN_OPTIONS: readonly (readonly [name: RegExp, adviceByOption: Readonl
       maxHoldMs: `${WAIT_ADVICE} To limit how long the lock is held, set maxHoldMs.`,
       waitMs: WAIT_ADVICE,
       timeoutMs: 'Set timeoutMs, in milliseconds.',
+      commandTimeoutMs: 'Set commandTimeoutMs for the requests to the server, or waitMs of LockModule for a busy lock.',
     },
   ],
   [

@@ -160,6 +160,16 @@ describe('a key function', () => {
     expect(await service.refund('order', { id: '[object Object]' }, ':')).toEqual(['order:[object Object]']);
   });
 
+  it('rejects a call whose key has a placeholder, unless the caller has sent one', async () => {
+    class Wallets {
+      @Locked((id: string) => ['wallet:${id}', id])
+      async deposit(_id: string): Promise<void> {}
+    }
+    const wallets = (await startApp({ imports: [LockModule.forRoot()], providers: [Wallets] })).get(Wallets);
+    await expect(wallets.deposit('7')).rejects.toThrow('Use backticks');
+    await expect(wallets.deposit('${name}')).resolves.toBeUndefined();
+  });
+
   it('may make keys that contain the text, if they have another value', async () => {
     const service = await orders();
     expect(await service.refund('list:7', {}, ':')).toEqual(['list:7:undefined']);

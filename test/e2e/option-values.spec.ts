@@ -33,6 +33,7 @@ import {
   fromTypeOrm,
 } from 'nestjs-locked/transactions';
 import { ZooKeeperBackend, type ZooKeeperBackendOptions } from 'nestjs-locked/zookeeper';
+import type { ForeignOptions } from '../../lib/core/api/lock-options.interface.js';
 import { NestLocksStore } from '../../lib/features/integrations/nestjs-locks/index.js';
 import { observeLocks } from '../../lib/features/integrations/opentelemetry/index.js';
 import { LockHealthIndicator } from '../../lib/features/integrations/terminus/index.js';
@@ -41,8 +42,8 @@ import { describeBackendConformance } from '../../lib/testing/conformance/index.
 const SECRET = 'swordfish';
 const SECRET_URL = `amqp://user:${SECRET}@host/shop`;
 
-/** The keys of all members of a union. */
-type Keys<Options> = Options extends unknown ? keyof Options : never;
+/** The keys of all members of a union, without those that are only declared to be refused. */
+type Keys<Options> = Options extends unknown ? Exclude<keyof Options, keyof ForeignOptions> : never;
 
 interface Table<Options> {
   /** Options that are accepted. Each test changes one of them. */

@@ -163,11 +163,11 @@ describe('an instance of a class with @Locked', () => {
   ])('fails the start if it comes from %s', async (_source, provider) => {
     const found = await problems({ providers: [provider] });
     expect(found).toEqual([expect.stringMatching(/^Wallets\.deposit in \w+ needs .* Nest must create the instance/)]);
-    expect(found[0]).toMatch(/list the class in providers.* locks\.run\(key, callback\)/);
+    expect(found[0]).toMatch(/providers: \[TheClass\].* locks\.run\(key, callback\)/);
   });
 
   it('shows the same remedies at the first call if a factory creates it later, as for each tenant', async () => {
-    await expect(new Wallets().deposit()).rejects.toThrow(/list the class in providers.* locks\.run\(key, callback\)/);
+    await expect(new Wallets().deposit()).rejects.toThrow(/providers: \[TheClass\].* locks\.run\(key, callback\)/);
   });
 
   it('is accepted if Nest created it for a factory, or if a test replaced its locked methods', async () => {

@@ -19,6 +19,16 @@ export abstract class CrudService<T extends HasId> {
     return entity;
   }
 
+  @Locked((entity: T) => entity.id)
+  async typeParameter(entity: T): Promise<T> {
+    return entity;
+  }
+
+  @Locked<CrudService<T>['inferred']>((entity) => entity.id)
+  async inferred(entity: T): Promise<T> {
+    return entity;
+  }
+
   @Locked((entities: readonly HasId[]) => entities.map(({ id }) => id))
   async list(entities: readonly T[]): Promise<readonly T[]> {
     return entities;

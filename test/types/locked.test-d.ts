@@ -16,6 +16,8 @@ const Once = (name: string): MethodDecorator => applyDecorators(Locked(name), Se
 export const Exclusive: MethodDecorator = (target, name, descriptor) =>
   Locked((id: string) => id)(target, name, descriptor);
 
+const Wrapped = (...args: Parameters<typeof Locked>) => Locked(...args);
+
 export class Orders {
   private readonly shop = 'main-street';
   private readonly closing = new AbortController();
@@ -52,6 +54,13 @@ export class Orders {
 
   @Locked((id: number) => `order:${id}`)
   async parameterUnknownToTheCompiler(_id: ReturnType<typeof JSON.parse>): Promise<void> {}
+
+  @Wrapped((id: number) => `order:${id}`)
+  async wrapped(_id: number): Promise<void> {}
+
+  // @ts-expect-error: the method lacks a parameter that has a declared type
+  @Locked((id: number, other: unknown) => `${id}:${String(other)}`)
+  async tooManyUnknownParameters(_id: number): Promise<void> {}
 
   // @ts-expect-error: a declared type is checked beside a parameter without one
   @Locked((id: number, page) => `${id}:${page}`)

@@ -55,8 +55,9 @@ export interface DriverHandle {
 export type DriverHandleFactory = () => Promise<DriverHandle>;
 
 const BUILD_ADVICE =
-  'Add "postinstall": "nestjs-locked-build-zookeeper" to the scripts in package.json, and run npm run postinstall. ' +
-  'See "Installation" in nestjs-locked/docs/backends/zookeeper.md.';
+  'Add "postinstall": "nestjs-locked-build-zookeeper" to the scripts in package.json, add "allowScripts": ' +
+  '{ "zookeeper": false } beside them, and run npm run postinstall. For pnpm, see "Installation" in ' +
+  'nestjs-locked/docs/backends/zookeeper.md.';
 
 type DriverClass = new () => DriverHandle;
 

@@ -2,6 +2,16 @@ import type { LockBackend } from '../contract/lock-backend.interface.js';
 import type { LockMode } from '../contract/lock-mode.js';
 import type { Lock } from './lock.interface.js';
 
+/** Options of other lock packages, which are refused. The compiler prints each type, which serves as the advice. */
+export interface ForeignOptions {
+  /** @deprecated This option does not exist. */
+  readonly ttl?: 'Leave out ttl, because locks are renewed. To limit how long a call holds its lock, set maxHoldMs.';
+  /** @deprecated This option does not exist. */
+  readonly timeout?: 'Set waitMs, which is how long a call waits for a busy lock.';
+  /** @deprecated This option does not exist. */
+  readonly retries?: 'Set waitMs, because a call waits in a queue instead of retrying.';
+}
+
 /** Options of `acquire`, `tryAcquire` and `run`. All durations are in milliseconds. */
 export interface AcquireOptions {
   /** How many callers may hold the lock at the same time. Default: `'exclusive'`, which allows one caller. */

@@ -67,6 +67,7 @@ export class Orders {
   @Locked<Orders['inferred']>((id) => id.toFixed()) async inferred(id: number) {}
   @Locked((id: string) => 'order:' + id) async otherType(id: number) {}
   @Locked((id) => 'order:' + id) synchronous(id: number) {}
+  @Locked('order', { timeout: 5000 }) async foreignOption() {}
 }
 `;
 
@@ -141,12 +142,13 @@ export function testInstalledPackage(
 
   it('has the types of the ZooKeeper backend without its driver', () => typeCheck(TYPES_OF_ZOOKEEPER));
 
-  it('compiles a key function without types, and reports each mistake in one line', () => {
+  it('compiles a key function without types, and names each mistake', () => {
     installed.write('keys.ts', KEY_FUNCTIONS);
     const errors = /^keys\.ts.*\n(?: .*\n)*/gm;
     expect(getCompilerOutput('keys.ts').match(errors)).toEqual([
       expect.stringMatching(/^keys\.ts\(8,.*KeyFunctionMustFitTheParametersOfTheMethod.*\n$/),
       expect.stringMatching(/^keys\.ts\(9,.*LockedMethodMustBeAsynchronous.*\n$/),
+      expect.stringMatching(/^keys\.ts\(10,.*Set waitMs/s),
     ]);
   });
 

@@ -116,6 +116,12 @@ describe('an unknown option', () => {
     await locks.close();
   });
 
+  it('options after the body of run are rejected, and not ignored', async () => {
+    const locks = new LockManager({ backend });
+    await expect(locks.run('a', (() => 1) as never, { retries: 1 } as never)).rejects.toThrow('come before the body');
+    await locks.close();
+  });
+
   it('an unknown option is rejected by the constructor of LockManager, too', () => {
     expect(() => new LockManager({ backend, leaseMS: 5_000 } as LockManagerOptions)).toThrow(/"leaseMS".*leaseMs/);
   });
