@@ -24,7 +24,7 @@ const scenarios: Readonly<Record<string, (server: string) => Promise<unknown>>> 
     const inThread = await new Promise((resolve, reject) => {
       const typescript = new URL('../../support/processes/typescript.mjs', import.meta.url).href;
       const code = `require('node:module').register('${typescript}'); import('${import.meta.url}')`;
-      const worker = new Worker(code, { eval: true, execArgv: [], workerData: server });
+      const worker = new Worker(code, { eval: true, execArgv: ['--no-deprecation'], workerData: server });
       worker.once('message', resolve).once('error', reject);
     });
     const { held } = lock;

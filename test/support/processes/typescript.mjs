@@ -9,7 +9,13 @@ import findEntrySource from './find-entry-source.cjs';
 import { swcOptions } from './swc-options.mjs';
 
 // Hooks run on a thread of their own, which loads this file, too.
-if (isMainThread) register(import.meta.url);
+if (isMainThread) {
+  // Node.js 26 deprecates `register`, but Node.js 20 does not have its replacement.
+  const { noDeprecation } = process;
+  Reflect.set(process, 'noDeprecation', true);
+  register(import.meta.url);
+  Reflect.set(process, 'noDeprecation', noDeprecation);
+}
 
 /** Has the compiled files, because the tests start hundreds of processes. It goes with the installed compiler. */
 const CACHE = join(import.meta.dirname, '../../../node_modules/.cache/typescript');
