@@ -73,10 +73,7 @@ const LAYERS = [
   [['features/diagnostics/reports'], [...CORE, REPORTS]],
   [['features/diagnostics/survey'], [...CORE, REPORTS]],
   // Transactions on SQLite are serialized with a lock in memory.
-  [
-    ['features/transactions/*', 'features/transactions/adapters'],
-    [...CORE, inLib('backends/memory')],
-  ],
+  [['*', 'adapters', 'clients'].map((name) => `features/transactions/${name}`), [...CORE, inLib('backends/memory')]],
   [
     ['features/cli'],
     [...CORE, ...SURVEY, inLib('backends', 'features/transactions/*'), packages('ioredis', 'mysql2', 'pg', 'redis')],

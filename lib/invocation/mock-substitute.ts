@@ -1,7 +1,9 @@
 import { Logger } from '@nestjs/common';
 import { MemoryBackend } from '../backends/memory/memory.backend.js';
+import { isLock } from '../core/api/is-lock.js';
 import type { LockKeys, RunOptions, TransactionRunner } from '../core/api/lock-options.interface.js';
 import type { Body } from '../core/api/lock.interface.js';
+import { markAsTestDouble } from '../core/contract/test-double.js';
 import { LockManager } from '../core/lock-manager.js';
 import { LockConfigError } from '../errors/lock-config.error.js';
 import { isMock } from '../lock.service.js';
@@ -43,16 +45,20 @@ export class MockSubstitute extends LockManager {
   }
 
   private constructor(private readonly mock: Partial<LockManager>) {
-    super({ backend: new MemoryBackend(), transactions: MockSubstitute.transactions });
+    super({ backend: markAsTestDouble(new MemoryBackend()), transactions: MockSubstitute.transactions });
   }
 
   /** Passes the call to the mock. If its `run` is missing or does nothing, runs the body under a lock in memory. */
   override async run<T>(keys: LockKeys, ...args: [Body<T>] | [RunOptions, Body<T>]): Promise<T> {
     const [options, body] = args.length === 1 ? [{}, ...args] : args;
+    const outerLock = LockManager.current();
     let hasStarted = false;
     const returned = this.mock.run?.(keys, options, (lock) => {
       hasStarted = true;
-      return body(lock);
+      if (isLock(lock) || LockManager.current() !== outerLock) return body(lock);
+      // The mock has taken no lock, so the body gets one that excludes nothing. Without it, `fence` would fail.
+      const backend = markAsTestDouble(new MemoryBackend());
+      return new LockManager({ backend }).run(keys, { mode: options.mode }, (ownLock) => body(lock ?? ownLock));
     });
     // The type of `run` promises a result, but a mock may return anything.
     return hasStarted || typeof returned?.then === 'function'

@@ -12,6 +12,7 @@ import type {
   ReserveOptions,
   ReserveResult,
 } from '../core/api/reservation.interface.js';
+import { markAsTestDouble } from '../core/contract/test-double.js';
 import { LockManager } from '../core/lock-manager.js';
 import {
   isList,
@@ -37,7 +38,9 @@ import { systemClock } from '../utils/clock.js';
  * Every key can be reserved, and every reservation can be extended, released and run under, even if it was never made.
  *
  * Keys and options are still validated, and `LockService.current()` returns the lock of the running code. `inspect`
- * finds no locks, and `subscribe` reports no events. With `transaction: true`, the code runs without a transaction.
+ * finds no locks, and `subscribe` reports no events. `fence` skips a mocked transaction.
+ *
+ * With `transaction: true`, the code runs without a transaction.
  * `currentTransaction` then returns the mocked client, and the callbacks of `afterCommit` run if the code succeeds.
  * This class is the only way to turn locking off: no option or environment variable does that.
  *
@@ -128,7 +131,7 @@ export class NoopLockService extends LockService {
 /** Creates a lock manager with its own empty backend, so that every key is free. */
 function createIsolatedManager(): LockManager {
   return new LockManager({
-    backend: new MemoryBackend({ clock: strictlyIncreasingClock }),
+    backend: markAsTestDouble(new MemoryBackend({ clock: strictlyIncreasingClock })),
     transactions: noopTransactions,
   });
 }

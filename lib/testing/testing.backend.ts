@@ -3,6 +3,7 @@ import type { AcquireOptions } from '../core/api/lock-options.interface.js';
 import type { Lock } from '../core/api/lock.interface.js';
 import { RUN_OPTION_RULES } from '../core/api/options.js';
 import type { BackendClaim, ClaimRequest, LockBackend } from '../core/contract/lock-backend.interface.js';
+import { markAsTestDouble } from '../core/contract/test-double.js';
 import { LockManager } from '../core/lock-manager.js';
 import { quote } from '../errors/messages.js';
 import type { Clock } from '../utils/clock.js';
@@ -37,6 +38,7 @@ export class TestingBackend extends MemoryBackend {
   constructor(private readonly dependencies: { readonly clock?: Clock } = {}) {
     validateOptions(dependencies, OPTION_RULES, 'TestingBackend');
     super({ ...dependencies, expires: true });
+    markAsTestDouble(this);
     this.otherReplica = this.createOtherReplica();
   }
 
@@ -138,7 +140,7 @@ export class TestingBackend extends MemoryBackend {
       list: (options) => this.list(options),
       evict: (key, id) => this.evict(key, id),
     };
-    return new LockManager({ backend }, this.dependencies);
+    return new LockManager({ backend: markAsTestDouble(backend) }, this.dependencies);
   }
 
   /** Removes the reservation or the application's claims that hold the key, and returns the removed claims. */

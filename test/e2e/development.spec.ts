@@ -17,6 +17,7 @@ import {
 } from 'nestjs-locked';
 import { MemoryBackend } from 'nestjs-locked/memory';
 import { captureError, closeApp, CriticalSection, LogCollector, startApp } from '../support/applications/apps.js';
+import { createDeepMock } from '../support/applications/create-deep-mock.js';
 
 describe('a module with LockModule whose providers Nest creates again', () => {
   it('keeps one backend and one lock service for each application, and closes the backend', async () => {
@@ -83,14 +84,6 @@ class Reports {
 @LeaderElection('relay')
 class Relay {
   onLeadershipAcquired(): void {}
-}
-
-/** Returns a mock whose properties and results are such mocks too, as the libraries for deep mocks create it. */
-function createDeepMock(): object {
-  return new Proxy(() => undefined, {
-    get: (_, name) => (name === 'then' ? undefined : createDeepMock()),
-    apply: createDeepMock,
-  });
 }
 
 function compileWithMock(type: Type, createMock: () => object, log = new LogCollector()): Promise<TestingModule> {

@@ -27,6 +27,7 @@ import { TestingBackend } from 'nestjs-locked/testing';
 import {
   fence,
   FencedTransactions,
+  type FenceOptions,
   fromKnex,
   fromMikroOrm,
   fromMongoose,
@@ -366,11 +367,9 @@ const RUNNER = { retries: '1', insideTransaction: 'false' };
 const SQL_RUNNER = { ...FENCE, ...RUNNER, createTable: 'false', poolSize: '10' };
 const query = async (): Promise<unknown> => [];
 
-describeOptions(
-  'fence',
-  (options: Parameters<typeof fence>[2]) => createLocks().run('a', (lock) => fence(lock, query, options)),
-  { wrong: FENCE },
-);
+describeOptions('fence', (options: FenceOptions) => createLocks().run('a', (lock) => fence(lock, query, options)), {
+  wrong: FENCE,
+});
 describeOptions('FencedTransactions', (options: First<typeof FencedTransactions>) => new FencedTransactions(options), {
   valid: { run: query, query, isActive: () => false },
   wrong: { ...SQL_RUNNER, run: {}, query: {}, isActive: false },

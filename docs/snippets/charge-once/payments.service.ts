@@ -2,7 +2,8 @@ import { hash } from 'node:crypto';
 import { Injectable, ServiceUnavailableException } from '@nestjs/common';
 import { ConfigService } from '@nestjs/config';
 import { Locked } from 'nestjs-locked';
-import { Pool } from 'pg';
+import { fence } from 'nestjs-locked/transactions';
+import { Pool, type PoolClient } from 'pg';
 
 export interface Payment {
   booking: number;
@@ -20,7 +21,9 @@ export class PaymentsService {
 
   @Locked((booking: number) => `booking:${booking}`, { onLost: 'ignore' })
   async pay(booking: number, key: string, amount: number): Promise<Payment> {
-    const payment = await this.findOrCreate(booking, key, amount);
+    const payment = await this.inFencedTransaction((client) =>
+      this.findOrCreate(client, booking, key, amount),
+    );
     if (payment.status !== 'started') return payment;
 
     const status = await this.charge(payment).catch((cause: unknown) => {
@@ -31,17 +34,40 @@ export class PaymentsService {
     return { ...payment, status };
   }
 
-  private async findOrCreate(booking: number, key: string, amount: number): Promise<Payment> {
+  private async findOrCreate(
+    client: PoolClient,
+    booking: number,
+    key: string,
+    amount: number,
+  ): Promise<Payment> {
     // Finds the payment with this key, or else a payment of the booking that was not declined.
     const select = `
       SELECT * FROM payment WHERE booking = $1 AND (key = $2 OR status <> 'declined')
       ORDER BY key = $2 DESC`;
-    const [existing] = (await this.pool.query<Payment>(select, [booking, key])).rows;
+    const [existing] = (await client.query<Payment>(select, [booking, key])).rows;
     if (existing) return existing;
 
     const insert = 'INSERT INTO payment (booking, key, amount) VALUES ($1, $2, $3)';
-    await this.pool.query(insert, [booking, key, amount]);
+    await client.query(insert, [booking, key, amount]);
     return { booking, key, amount, status: 'started' };
+  }
+
+  private async inFencedTransaction<T>(
+    callback: (client: PoolClient) => Promise<T>,
+  ): Promise<T> {
+    const client = await this.pool.connect();
+    try {
+      await client.query('BEGIN');
+      await fence(client);
+      const result = await callback(client);
+      await client.query('COMMIT');
+      return result;
+    } catch (error) {
+      await client.query('ROLLBACK');
+      throw error;
+    } finally {
+      client.release();
+    }
   }
 
   private async charge({ booking, key, amount }: Payment): Promise<'paid' | 'declined'> {

@@ -1,5 +1,6 @@
 import { Injectable, type OnModuleInit } from '@nestjs/common';
 import { Locked } from 'nestjs-locked';
+import { fenceTableSql } from 'nestjs-locked/transactions';
 import { Pool } from 'pg';
 
 @Injectable()
@@ -8,6 +9,7 @@ export class SchemaService implements OnModuleInit {
 
   @Locked('schema')
   async onModuleInit() {
+    await this.pool.query(fenceTableSql('postgres'));
     await this.pool.query(`
       CREATE TABLE IF NOT EXISTS payment (
         booking integer NOT NULL,

@@ -1,9 +1,9 @@
-import { Module } from '@nestjs/common';
+import { Module, type OnModuleInit } from '@nestjs/common';
 import { ConfigModule, ConfigService } from '@nestjs/config';
 import { TypeOrmModule } from '@nestjs/typeorm';
 import { LockModule } from 'nestjs-locked';
 import { RedisBackend } from 'nestjs-locked/redis';
-import { fromTypeOrm } from 'nestjs-locked/transactions';
+import { fenceTableSql } from 'nestjs-locked/transactions';
 import { DataSource } from 'typeorm';
 import { SeatsController } from './seats.controller.js';
 import { SeatsService } from './seats.service.js';
@@ -22,16 +22,20 @@ import { Wallet } from './wallet.entity.js';
         synchronize: true,
       }),
     }),
-    TypeOrmModule.forFeature([Ticket, Wallet]),
     LockModule.forRootAsync({
-      inject: [ConfigService, DataSource],
-      useFactory: (config: ConfigService, dataSource: DataSource) => ({
+      inject: [ConfigService],
+      useFactory: (config: ConfigService) => ({
         backend: new RedisBackend({ url: config.get('REDIS_URL', 'redis://localhost:6379') }),
-        transactions: fromTypeOrm(dataSource, { createTable: true }),
       }),
     }),
   ],
   controllers: [SeatsController],
   providers: [SeatsService],
 })
-export class AppModule {}
+export class AppModule implements OnModuleInit {
+  constructor(private readonly dataSource: DataSource) {}
+
+  async onModuleInit() {
+    await this.dataSource.query(fenceTableSql('postgres'));
+  }
+}

@@ -5,9 +5,9 @@ import {
   HttpStatus,
   Injectable,
 } from '@nestjs/common';
-import { InjectRepository } from '@nestjs/typeorm';
 import { Locked, LockNotAcquiredError, LockService } from 'nestjs-locked';
-import { In, Repository } from 'typeorm';
+import { fence } from 'nestjs-locked/transactions';
+import { DataSource, type EntityManager, In } from 'typeorm';
 import { Ticket } from './ticket.entity.js';
 import { Wallet } from './wallet.entity.js';
 
@@ -17,8 +17,7 @@ const PRICE = 30;
 export class SeatsService {
   constructor(
     private readonly lockService: LockService,
-    @InjectRepository(Ticket) private readonly tickets: Repository<Ticket>,
-    @InjectRepository(Wallet) private readonly wallets: Repository<Wallet>,
+    private readonly dataSource: DataSource,
   ) {}
 
   @Locked((userId: string) => `cart:${userId}`)
@@ -30,7 +29,7 @@ export class SeatsService {
       throw new ConflictException({ seat, heldUntil: result.holder.expiresAt });
     }
 
-    const sold = await this.tickets.findOneBy({ seat: In(seats) });
+    const sold = await this.dataSource.manager.findOneBy(Ticket, { seat: In(seats) });
     if (sold) {
       // Release only the seats that this request has added to the cart.
       if (result.created.length > 0) await this.lockService.releaseReservation(result.created);
@@ -41,34 +40,42 @@ export class SeatsService {
 
   async checkOut(userId: string, seats: string[]) {
     const cart = seats.map((seat) => ({ key: `seat:${seat}`, owner: userId }));
-    const options = { additionalKeys: `wallet:${userId}`, transaction: true, waitMs: 20_000 };
+    const options = { additionalKeys: `wallet:${userId}`, waitMs: 20_000 };
     try {
-      await this.lockService.runWithReservation(cart, options, async () => {
-        if (!(await this.hasBought(userId, seats))) await this.sell(userId, seats);
-      });
+      await this.lockService.runWithReservation(cart, options, () =>
+        this.dataSource.transaction(async (manager) => {
+          await fence(manager);
+          if (!(await this.hasBought(manager, userId, seats)))
+            await this.sell(manager, userId, seats);
+        }),
+      );
       await this.lockService.releaseReservation(cart);
     } catch (error) {
       // An earlier click may have bought the seats, and released their reservations.
       const hasEnded = error instanceof LockNotAcquiredError && error.reason === 'not-reserved';
-      if (!hasEnded || !(await this.hasBought(userId, seats))) throw error;
+      if (!hasEnded || !(await this.hasBought(this.dataSource.manager, userId, seats)))
+        throw error;
     }
     return { seats, total: seats.length * PRICE };
   }
 
-  private async hasBought(userId: string, seats: string[]) {
-    return (await this.tickets.countBy({ seat: In(seats), userId })) === seats.length;
+  private async hasBought(manager: EntityManager, userId: string, seats: string[]) {
+    return (await manager.countBy(Ticket, { seat: In(seats), userId })) === seats.length;
   }
 
-  private async sell(userId: string, seats: string[]) {
-    const sold = await this.tickets.findOneBy({ seat: In(seats) });
+  private async sell(manager: EntityManager, userId: string, seats: string[]) {
+    const sold = await manager.findOneBy(Ticket, { seat: In(seats) });
     if (sold) throw new GoneException(`Seat ${sold.seat} is sold`);
 
-    const wallet = await this.wallets.findOneBy({ userId });
+    const wallet = await manager.findOneBy(Wallet, { userId });
     const balance = (wallet?.balance ?? 0) - seats.length * PRICE;
     if (balance < 0)
       throw new HttpException('The balance is too low', HttpStatus.PAYMENT_REQUIRED);
 
-    await this.tickets.insert(seats.map((seat) => ({ seat, userId })));
-    await this.wallets.update({ userId }, { balance });
+    await manager.insert(
+      Ticket,
+      seats.map((seat) => ({ seat, userId })),
+    );
+    await manager.update(Wallet, { userId }, { balance });
   }
 }

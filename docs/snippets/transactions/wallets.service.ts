@@ -11,11 +11,11 @@ export class WalletsService {
   ) {}
 
   async deposit(id: number, amount: number): Promise<void> {
-    await this.locks.run(`wallet:${id}`, async (lock) => {
+    await this.locks.run(`wallet:${id}`, async () => {
       const client = await this.database.pool.connect();
       try {
         await client.query('BEGIN');
-        await fence(lock, (sql, values) => client.query(sql, values));
+        await fence(client);
         await client.query('UPDATE wallet SET balance = balance + $2 WHERE id = $1', [
           id,
           amount,

@@ -11,6 +11,8 @@ export const INTERNALS: unique symbol = Symbol.for('nestjs-locked:internals');
 export interface LockInternals {
   /** Whether this lock belongs to a nested call for a key that the calling code already holds. */
   readonly isReentered: boolean;
+  /** Whether the lock comes from `TestingBackend`, `NoopLockService` or the substitute for a mock. */
+  readonly isFromTestDouble: boolean;
   /** The error that says why the lock was lost, or undefined if it was not lost. */
   readonly loss: LockLostError | undefined;
   /** Returns how many callers may hold one of the lock's keys at the same time, in this lock's mode. */

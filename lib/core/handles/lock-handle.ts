@@ -8,6 +8,7 @@ import { Semaphore } from '../../utils/semaphore.js';
 import type { Timer } from '../../utils/timer-heap.js';
 import { INTERNALS, type LockInternals } from '../api/internals.js';
 import type { Lock } from '../api/lock.interface.js';
+import { isTestDouble } from '../contract/test-double.js';
 import type { Runtime } from '../runtime/runtime.js';
 import type { TrackedCall } from '../runtime/tracked-call.js';
 
@@ -60,6 +61,10 @@ export abstract class LockHandle implements Lock, LockInternals {
 
   get [INTERNALS](): LockInternals {
     return this;
+  }
+
+  get isFromTestDouble(): boolean {
+    return isTestDouble(this.runtime.backend);
   }
 
   get key(): string {

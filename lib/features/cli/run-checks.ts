@@ -5,7 +5,7 @@ import type { Lock } from '../../core/api/lock.interface.js';
 import type { RecordStore } from '../../core/contract/record-store.interface.js';
 import type { LockManager } from '../../core/lock-manager.js';
 import { LockConfigError } from '../../errors/lock-config.error.js';
-import type { FenceQuery } from '../transactions/fence.js';
+import type { FenceQuery } from '../transactions/sql-fence.js';
 import type { Target } from './open-backend.js';
 
 export interface CheckResult {

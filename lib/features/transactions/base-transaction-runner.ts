@@ -8,6 +8,7 @@ import type { Lock } from '../../core/api/lock.interface.js';
 import { LockConfigError } from '../../errors/lock-config.error.js';
 import { quote } from '../../errors/messages.js';
 import { COUNT_RULE, type OptionRules } from '../../utils/validate-options.js';
+import { confirmLock } from './confirm-lock.js';
 import { Deferred } from './deferred.js';
 import type { SqlDialect } from './fence.sql.js';
 import { getLiveContexts, runCommittedTasks, runOutsideTransactions } from './transaction-context.js';
@@ -178,7 +179,7 @@ export abstract class BaseTransactionRunner<Handle> implements TransactionRunner
       },
       check: async (scope) => {
         await fence.check(scope);
-        await this.confirmLock(lock);
+        await confirmLock(lock);
       },
     };
     let committed: TransactionScope<Handle> | undefined;
@@ -234,14 +235,6 @@ export abstract class BaseTransactionRunner<Handle> implements TransactionRunner
         'are enabled. If they are, this version of the ORM is not supported, or another package has replaced ' +
         'its methods.',
     );
-  }
-
-  /** Fails with LockLostError if the lock is no longer held. */
-  protected async confirmLock(lock: Lock): Promise<void> {
-    // A clock jump makes `held` false until the next renewal. Renew the lock first, so that a clock jump alone causes
-    // no rollback.
-    if (!lock.held) await lock[INTERNALS].renewAndWait();
-    lock.assertHeld();
   }
 
   /** Runs `attempt`, and repeats it after a conflict as often as the `retries` option allows. */

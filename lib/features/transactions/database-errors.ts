@@ -7,6 +7,8 @@ const ERROR_CODES = {
   denied: ['42501', '3F000', 'ER_TABLEACCESS_DENIED_ERROR', 'ER_DBACCESS_DENIED_ERROR', '1142', '1044'],
   /** An earlier statement has failed, so PostgreSQL rejects all statements until the end of the transaction. */
   aborted: ['25P02'],
+  /** A statement that needs a transaction was sent to PostgreSQL outside of one. */
+  noTransaction: ['25P01'],
   /** A column or the primary key is missing, a column has another type, or the table has further constraints. */
   changedTable: [
     ...['42703', '42P10', '42804', '42846', '42883', '22001', '22003', '22P02', '23502', '23505', '55000'],

@@ -53,8 +53,8 @@ export function encodeKey(key: string): string {
  * shared locks do not wait for each other: the token is written before the transaction begins, and the transaction
  * takes only a read lock on the exclusive row. The column `updated_at` is only for users who delete old rows.
  *
- * No statement rejects a stale token. A statement only refuses to lower a token, and `Fence` compares the rows that it
- * reads back. A CHECK constraint would save that read, but some servers ignore it, and ORMs drop it.
+ * No statement rejects a stale token. A statement only refuses to lower a token, and `SqlFence` compares the rows that
+ * it reads back. A CHECK constraint would save that read, but some servers ignore it, and ORMs drop it.
  *
  * Each function returns one statement for `keyCount` keys. The keys must always be passed in the same order, because
  * two transactions could otherwise deadlock. The rows of each result have the columns of a `FenceRow`.
@@ -64,7 +64,7 @@ export function encodeKey(key: string): string {
 export interface FenceSql {
   /**
    * Locks both rows of each key, stores the writer in them, and raises their tokens unless they are already larger. A
-   * writer is the random id of one `Fence`. On PostgreSQL, the statement returns the rows.
+   * writer is the random id of one `SqlFence`. On PostgreSQL, the statement returns the rows.
    *
    * Parameters for each key: key, exclusive token, writer, key, shared token, writer. For MySQL, the first key and the
    * writer follow once more at the end.

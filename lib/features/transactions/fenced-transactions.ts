@@ -6,7 +6,7 @@ import type {
 } from '../../core/api/lock-options.interface.js';
 import type { Lock } from '../../core/api/lock.interface.js';
 import { FUNCTION_RULE, type OptionRules, requireOption, validateOptions } from '../../utils/validate-options.js';
-import type { FenceQuery } from './fence.js';
+import type { FenceQuery } from './sql-fence.js';
 import { SQL_OPTION_RULES, type SqlTransactionOptions, SqlTransactionRunner } from './sql-transaction-runner.js';
 import { TransactionRouter } from './transaction-router.js';
 import type { Leave } from './transaction-scope.js';

@@ -1,4 +1,6 @@
-export { fence, type FenceOptions, type FenceQuery } from './fence.js';
+export { fence } from './fence.js';
+export type { FenceableTransaction, MongoFenceOptions, SqlFenceOptions } from './fence.types.js';
+export type { FenceOptions, FenceQuery } from './sql-fence.js';
 export { fenceTableSql, type SqlDialect } from './fence.sql.js';
 export { FencedTransactions, type FencedTransactionsOptions } from './fenced-transactions.js';
 export type { OrmAdapterOptions, TransactionHostLike } from './adapters/orm-adapter-options.interface.js';

@@ -13,7 +13,13 @@ import {
 import { getCauseChain, isDatabaseError } from './database-errors.js';
 import { FenceGate } from './fence-gate.js';
 import { parseRows } from './fence-row.js';
-import { createMissingTableError, Fence, FENCE_OPTION_RULES, type FenceOptions, type FenceQuery } from './fence.js';
+import {
+  createMissingTableError,
+  SqlFence,
+  FENCE_OPTION_RULES,
+  type FenceOptions,
+  type FenceQuery,
+} from './sql-fence.js';
 import { fenceTableSql, type SqlDialect } from './fence.sql.js';
 import type { FenceSteps, TransactionScope } from './transaction-scope.js';
 
@@ -107,7 +113,12 @@ export class SqlTransactionRunner<Handle> extends BaseTransactionRunner<Handle> 
 
   private async runFenced<T>(call: LockedCall<T>): Promise<T> {
     const { lock } = call;
-    const fence = new Fence(lock, this.query, this.fenceOptions);
+    const fence = new SqlFence(
+      lock,
+      this.query,
+      this.fenceOptions,
+      'Set createTable: true in the adapter or in FencedTransactions',
+    );
     await this.retryIfTableMissing(fence, () => fence.raiseShared(() => this.gate.enter(lock)));
     return this.retryOnConflict(
       () => this.retryIfTableMissing(fence, () => this.runAttempt(call, fence)),
@@ -115,7 +126,7 @@ export class SqlTransactionRunner<Handle> extends BaseTransactionRunner<Handle> 
     );
   }
 
-  private async runAttempt<T>(call: LockedCall<T>, fence: Fence): Promise<T> {
+  private async runAttempt<T>(call: LockedCall<T>, fence: SqlFence): Promise<T> {
     const leaveGate = fence.hasExclusiveKeys ? await this.gate.enter(call.lock) : undefined;
     const steps: FenceSteps<Handle> = {
       enter: async (scope) => {
@@ -149,7 +160,7 @@ export class SqlTransactionRunner<Handle> extends BaseTransactionRunner<Handle> 
    * Runs `attempt`. If the fence finds no table and the `createTable` option is set, this method creates the table and
    * runs `attempt` again. That is safe, because the fence fails before the body runs.
    */
-  private async retryIfTableMissing<T>(fence: Fence, attempt: () => Promise<T>): Promise<T> {
+  private async retryIfTableMissing<T>(fence: SqlFence, attempt: () => Promise<T>): Promise<T> {
     try {
       return await attempt();
     } catch (error) {
@@ -172,7 +183,7 @@ export class SqlTransactionRunner<Handle> extends BaseTransactionRunner<Handle> 
     } catch (error) {
       if (!isDatabaseError(error, 'denied')) throw error;
       const advice = 'Grant the user of the database permission to create tables';
-      throw createMissingTableError(this.fenceOptions, advice, error);
+      throw createMissingTableError(this.fenceOptions, error, advice);
     }
   }
 }

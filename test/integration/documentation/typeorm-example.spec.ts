@@ -1,5 +1,12 @@
-// Runs the TypeORM service and the module of docs/transactions.md.
+// Runs the TypeORM services, the migration and the module of docs/transactions.md.
 import { afterAll, beforeAll, expect, it } from '@jest/globals';
+import { Module } from '@nestjs/common';
+import { LockModule } from 'nestjs-locked';
+import { RedisBackend } from 'nestjs-locked/redis';
+import { DataSource } from 'typeorm';
+import { CreateFences1798761600000 } from '../../../docs/snippets/fence/create-fences.migration.js';
+import { Wallet } from '../../../docs/snippets/fence/wallet.entity.js';
+import { WalletsService as FencedWalletsService } from '../../../docs/snippets/fence/wallets.service.js';
 import { AppModule } from '../../../docs/snippets/orms/typeorm/app.module.js';
 import { WalletsService } from '../../../docs/snippets/orms/typeorm/wallets.service.js';
 import { withApplication } from '../../support/repository/documentation.js';
@@ -19,6 +26,26 @@ beforeAll(async () => {
 afterAll(async () => {
   await postgres?.stop();
   await redis?.stop();
+});
+
+it('loses no deposit with fence(), after the migration', async () => {
+  await postgres.admin.query('CREATE DATABASE fenced');
+  const url = new URL('fenced', postgres.url).href;
+  const options = { entities: [Wallet], synchronize: true, migrations: [CreateFences1798761600000] };
+  const dataSource = await new DataSource({ type: 'postgres', url, ...options }).initialize();
+
+  @Module({
+    imports: [LockModule.forRoot({ backend: new RedisBackend({ url: redis.url }) })],
+    providers: [FencedWalletsService, { provide: DataSource, useValue: dataSource }],
+  })
+  class FencedModule {}
+
+  await withApplication(FencedModule, async (app) => {
+    const wallets = app.get(FencedWalletsService);
+    await expect(wallets.deposit(1, 1)).rejects.toThrow('does not exist');
+    await dataSource.runMigrations();
+    expect((await Promise.all([wallets.deposit(1, 1), wallets.deposit(1, 1)])).toSorted()).toEqual([1, 2]);
+  }).finally(() => dataSource.destroy());
 });
 
 it('loses no deposit of two applications, and saves the wallet in the transaction of the fence', async () => {

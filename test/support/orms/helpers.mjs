@@ -37,6 +37,17 @@ export async function assertRefused({ a, b, key, id }, work, message) {
   assert.equal(await b.readCommitted(id), before);
 }
 
+/** Runs the body of a transaction that has been begun by hand, and ends the transaction. */
+export async function runManually(transaction, body) {
+  try {
+    await body();
+  } catch (error) {
+    await transaction.rollback();
+    throw error;
+  }
+  await transaction.commit();
+}
+
 /** Keeps a pool of `pg` from ending the process when the server closes a connection. */
 export function ignoreConnectionErrors(pool) {
   return pool.on('error', () => undefined).on('connect', (client) => client.on('error', () => undefined));

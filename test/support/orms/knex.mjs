@@ -3,7 +3,15 @@ import knex from 'knex';
 import Runner from 'knex/lib/execution/runner.js';
 import { currentTransaction, fromKnex } from 'nestjs-locked/transactions';
 import { createClsAdapter } from './cls.mjs';
-import { assertJoins, assertRefused, DROP_FENCES, INVALID_STATEMENT, isMySql, POOL_SIZE } from './helpers.mjs';
+import {
+  assertJoins,
+  assertRefused,
+  DROP_FENCES,
+  INVALID_STATEMENT,
+  isMySql,
+  POOL_SIZE,
+  runManually,
+} from './helpers.mjs';
 import { toInjected } from './instrumentation.mjs';
 
 export async function open(url, { schema }) {
@@ -23,6 +31,11 @@ export async function open(url, { schema }) {
     fail: (db) => db.raw(INVALID_STATEMENT),
     sql: (db, text) => db.raw(text).then((result) => result.rows ?? result[0]),
     removeHook: () => void (client.client.runner = (builder) => new Runner(client.client, builder)),
+    async manualTransaction(body) {
+      const trx = await client.transaction();
+      return runManually(trx, () => body(trx));
+    },
+    listNonTransactions: () => client.transaction(async (trx) => [client, trx]),
     dropFences: () => client.raw(DROP_FENCES),
     close: () => client.destroy(),
   };

@@ -5,7 +5,16 @@ import { MemoryBackend } from 'nestjs-locked/memory';
 import { fromKysely, withoutTransaction } from 'nestjs-locked/transactions';
 import { Pool } from 'pg';
 import { createClsAdapter } from './cls.mjs';
-import { addSql, assertJoins, assertRefused, DROP_FENCES, INVALID_STATEMENT, isMySql, POOL_SIZE } from './helpers.mjs';
+import {
+  addSql,
+  assertJoins,
+  assertRefused,
+  DROP_FENCES,
+  INVALID_STATEMENT,
+  isMySql,
+  POOL_SIZE,
+  runManually,
+} from './helpers.mjs';
 import { toInjected } from './instrumentation.mjs';
 
 export async function open(url, { schema }) {
@@ -45,6 +54,12 @@ export async function open(url, { schema }) {
       };
       client.withoutPlugins = () => ({ executeQuery: execute });
     },
+    async manualTransaction(body) {
+      const trx = await client.startTransaction().execute();
+      const end = { commit: () => trx.commit().execute(), rollback: () => trx.rollback().execute() };
+      return runManually(end, () => body(trx));
+    },
+    tellsSchema: true,
     dropFences: () => sql.raw(DROP_FENCES).execute(client),
     close: () => client.destroy(),
   };

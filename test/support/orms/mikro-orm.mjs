@@ -4,7 +4,16 @@ import * as core from '@mikro-orm/core';
 import { Locked } from 'nestjs-locked';
 import { attachLockService } from 'nestjs-locked/testing';
 import { afterCommit, fromMikroOrm } from 'nestjs-locked/transactions';
-import { assertJoins, assertRefused, DROP_FENCES, FAILURE, INVALID_STATEMENT, isMySql, POOL_SIZE } from './helpers.mjs';
+import {
+  assertJoins,
+  assertRefused,
+  DROP_FENCES,
+  FAILURE,
+  INVALID_STATEMENT,
+  isMySql,
+  POOL_SIZE,
+  runManually,
+} from './helpers.mjs';
 import { toInjected } from './instrumentation.mjs';
 import { createGate } from './run-suite.mjs';
 
@@ -54,6 +63,12 @@ export async function open(url, { schema }) {
     },
     // Each request has an identity map of its own, which must not write old values back afterwards.
     inRequest: (handle) => core.RequestContext.create(client, () => handle().finally(() => client.flush())),
+    async manualTransaction(body) {
+      const em = client.fork();
+      await em.begin();
+      return runManually(em, () => body(em));
+    },
+    tellsSchema: true,
     dropFences: () => client.getConnection().execute(DROP_FENCES),
     close: () => orm.close(),
   };

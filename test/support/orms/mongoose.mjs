@@ -32,6 +32,9 @@ export async function open(url, { mode }) {
     addWithDriver: (id, amount) =>
       client.db.collection('wallets').updateOne({ _id: id }, { $inc: { balance: amount } }),
     removeHook: () => void (client.collection = (name) => client.db.collection(name)),
+    fenceOptions: { database: client },
+    listNonTransactions: async () => [await client.startSession()],
+    createFences: () => client.createCollection('nestjs_locked_fences'),
     dropFences: () => client.dropCollection('nestjs_locked_fences'),
     close: () => client.close(),
   };

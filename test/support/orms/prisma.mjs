@@ -42,6 +42,9 @@ export async function open(url, { schema }) {
     sql: (db, text) => db.$queryRawUnsafe(text),
     // oxlint-disable-next-line no-underscore-dangle -- Prisma defines these names
     removeHook: () => void (delete base._requestHandler.request, delete base._originalClient._request),
+    fenceOptions: { dialect: isMySql(url) ? 'mysql' : 'postgres' },
+    manualTransaction: (body) => base.$extends({}).$transaction(body),
+    listNonTransactions: () => [base, base.$extends({})],
     dropFences: () => client.$executeRawUnsafe(DROP_FENCES),
     close: () => client.$disconnect(),
   };

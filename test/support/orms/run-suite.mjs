@@ -36,12 +36,13 @@ const [warnings, errors] = [[], []];
 const [file, modes, redisUrl, ...urls] = process.argv.slice(2);
 
 /** Each case gets two replicas, a key, and the id of a wallet with a balance of 0. */
-export async function runSuite(getCases) {
+export async function runSuite(getCases, { hasAdapter = true } = {}) {
   const { open, CASES } = await import(`./${file}.mjs`);
   const report = {};
   for (const url of urls) {
     for (const mode of modes.split(',')) {
-      const start = async (options) => startReplica(await open(url, { mode, ...options }), { mode, ...options });
+      const start = async (options) =>
+        startReplica(await open(url, { mode, ...options }), { mode, hasAdapter, ...options });
       const [a, b] = [await start(), await start()];
       const results = (report[`${new URL(url).protocol}${mode}`] = {});
       for (const [index, [name, run]] of Object.entries(await getCases(CASES, { file, url, orm: a.orm })).entries()) {
@@ -70,16 +71,17 @@ function describeError(error) {
 }
 
 /** Starts an application with its own connections to the database and to Redis. */
-async function startReplica(orm, { mode, hidesHost, drainMs, onApplicationShutdown }) {
+async function startReplica(orm, { mode, hasAdapter, hidesHost, drainMs, onApplicationShutdown }) {
   const { client, injected: db = client, inRequest = (handle) => handle() } = orm;
   const cls = mode === 'host' ? await (await import('./cls.mjs')).configureCls(orm) : { imports: [], inject: [] };
   let host;
   let transactions;
+  const adapt = (options) => (hasAdapter ? orm.adapt({ host, ...options }) : undefined);
   const lockModule = LockModule.forRootAsync({
     inject: cls.inject,
     useFactory: (injectedHost) => {
       host = hidesHost ? undefined : injectedHost;
-      transactions = orm.adapt({ host });
+      transactions = adapt();
       return { backend: new RedisBackend({ url: redisUrl }), leaseMs: 120_000, drainMs, transactions };
     },
   });
@@ -128,7 +130,7 @@ async function startReplica(orm, { mode, hidesHost, drainMs, onApplicationShutdo
     },
     /** Returns locks of another backend, with a second adapter for the same client. */
     manage(backend, options = {}) {
-      managers.push(new LockManager({ backend, transactions: orm.adapt({ host, ...options }) }));
+      managers.push(new LockManager({ backend, transactions: adapt(options) }));
       return managers.at(-1);
     },
     async close() {

@@ -11,6 +11,7 @@ import {
   INVALID_STATEMENT,
   isMySql,
   POOL_SIZE,
+  runManually,
 } from './helpers.mjs';
 import { toInjected } from './instrumentation.mjs';
 
@@ -50,6 +51,19 @@ export async function open(url, { schema }) {
     sql: (db, text) => db.query(text),
     addWithDriver: (id, amount) => pool.query(addSql(id, amount)),
     removeHook: () => void (client.query = async (text, values) => getRows(await pool.query(text, values))),
+    async manualTransaction(body) {
+      const runner = client.createQueryRunner();
+      await runner.startTransaction();
+      const end = { commit: () => runner.commitTransaction(), rollback: () => runner.rollbackTransaction() };
+      return runManually(end, () => body(runner)).finally(() => runner.release());
+    },
+    listNonTransactions: async () => [
+      client,
+      client.manager,
+      client.createQueryRunner(),
+      await client.transaction(async (manager) => manager),
+    ],
+    tellsSchema: true,
     dropFences: () => client.query(DROP_FENCES),
     close: () => client.destroy(),
   };

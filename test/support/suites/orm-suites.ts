@@ -18,7 +18,7 @@ let databaseCount = 0;
 
 /** One run of a suite. orms/run-suite.mjs explains the arguments. */
 export interface OrmSuiteRun {
-  readonly suite: 'fence' | 'joining' | 'differential';
+  readonly suite: 'fence' | 'joining' | 'differential' | 'own-transaction';
   readonly orm: string;
   readonly modes: readonly string[];
   readonly redisUrl: string;

@@ -3,7 +3,8 @@ import { LockConfigError } from '../../../errors/lock-config.error.js';
 import { formatValue } from '../../../errors/messages.js';
 import { hasMethod, type OptionRules, validateOptions } from '../../../utils/validate-options.js';
 import type { TransactionManager } from '../base-transaction-runner.js';
-import { DEFAULT_TABLE, type SqlDialect } from '../fence.sql.js';
+import type { SqlDialect } from '../fence.sql.js';
+import { findDialect, qualifyFenceTable } from '../sql-dialects.js';
 import { SQL_OPTION_RULES, type SqlClient, SqlTransactionRunner } from '../sql-transaction-runner.js';
 import type { TransactionRouter } from '../transaction-router.js';
 import { createHostTransactionManager } from './create-host-transaction-manager.js';
@@ -51,17 +52,6 @@ export const ADAPTER_OPTION_RULES: OptionRules<OrmAdapterOptions> = {
  */
 export const DEFAULT_POOL_SIZE = 10;
 
-/** The names that the ORMs have for the supported databases. */
-const DIALECTS = new Map<unknown, SqlDialect>([
-  ['postgres', 'postgres'],
-  ['postgresql', 'postgres'],
-  ['mysql', 'mysql'],
-  ['mariadb', 'mysql'],
-  ['sqlite', 'sqlite'],
-  ['sqlite3', 'sqlite'],
-  ['better-sqlite3', 'sqlite'],
-]);
-
 /**
  * Hooks the client of an ORM, and creates the runner of its transactions.
  *
@@ -69,11 +59,10 @@ const DIALECTS = new Map<unknown, SqlDialect>([
  */
 export function createAdapter<Handle>(orm: Orm<Handle>, options: OrmAdapterOptions): TransactionRunner {
   validateOptions(options, ADAPTER_OPTION_RULES, `${orm.adapter}()`);
-  const { host, dialect = detectDialect(orm), table = DEFAULT_TABLE, ...otherOptions } = options;
+  const { host, dialect = detectDialect(orm), table, ...otherOptions } = options;
   const { adapter, schema, query, supportedOptions = ['isolationLevel'] } = orm;
   const router = orm.hook();
   const transactionManager = host === undefined ? orm.transactionManager : createHostTransactionManager(host, router);
-  const needsSchema = dialect === 'postgres' && typeof schema === 'string' && schema !== '' && !table.includes('.');
   const getPoolSize = (): number | undefined => {
     // A size from the environment may be a string.
     const size = Number(options.poolSize ?? orm.readPoolSize?.() ?? NaN);
@@ -90,7 +79,7 @@ export function createAdapter<Handle>(orm: Orm<Handle>, options: OrmAdapterOptio
       isHooked: true,
       getPoolSize,
     },
-    { ...otherOptions, table: needsSchema ? `"${schema.replaceAll('"', '""')}".${table}` : table },
+    { ...otherOptions, table: qualifyFenceTable(dialect, schema, table) },
   );
 }
 
@@ -110,18 +99,9 @@ export function assertClient<Client>(
   if (missing !== undefined) throw new LockConfigError(`${expected}, but its argument has no method ${missing}.`);
 }
 
-/**
- * Replaces the numbered parameters of PostgreSQL with question marks, for ORMs that use those for all databases.
- *
- * @internal
- */
-export function replaceNumberedParameters(sql: string): string {
-  return sql.replaceAll(/\$\d+/g, '?');
-}
-
 function detectDialect({ adapter, getDatabaseType }: Pick<Orm<unknown>, 'adapter' | 'getDatabaseType'>): SqlDialect {
   const type = getDatabaseType();
-  const dialect = DIALECTS.get(type);
+  const dialect = findDialect(type);
   if (dialect !== undefined) return dialect;
   throw new LockConfigError(
     `${adapter}() does not know this kind of database${typeof type === 'string' ? ` (${formatValue(type)})` : ''}. ` +

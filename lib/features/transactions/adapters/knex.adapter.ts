@@ -1,7 +1,8 @@
 import type { TransactionRunner } from '../../../core/api/lock-options.interface.js';
 import { setTransactionSource } from '../current-transaction.js';
 import { TransactionRouter } from '../transaction-router.js';
-import { assertClient, createAdapter, type OrmMethod, replaceNumberedParameters } from './create-adapter.js';
+import { assertClient, createAdapter, type OrmMethod } from './create-adapter.js';
+import { replaceNumberedParameters } from '../sql-dialects.js';
 import { findKnexRouter, hookKnex, type Knex } from './knex.hooks.js';
 import type { OrmAdapterOptions } from './orm-adapter-options.interface.js';
 import { readProperty } from './wrap-own-method.js';

@@ -6,8 +6,8 @@ import {
   createAdapter,
   DEFAULT_POOL_SIZE,
   type OrmMethod,
-  replaceNumberedParameters,
 } from './create-adapter.js';
+import { replaceNumberedParameters } from '../sql-dialects.js';
 import { type EntityManager, MikroOrmHooks, type Transaction } from './mikro-orm.hooks.js';
 import type { OrmAdapterOptions } from './orm-adapter-options.interface.js';
 import { readProperty } from './wrap-own-method.js';

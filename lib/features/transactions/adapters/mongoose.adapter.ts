@@ -14,6 +14,7 @@ import {
   type TransactionClient,
   type TransactionManager,
 } from '../base-transaction-runner.js';
+import { confirmLock } from '../confirm-lock.js';
 import { getCauseChain } from '../database-errors.js';
 import { DEFAULT_TABLE } from '../fence.sql.js';
 import type { FenceSteps, TransactionScope } from '../transaction-scope.js';
@@ -25,7 +26,7 @@ import {
   type FenceCollection,
   isWriteConcernError,
   MongoFence,
-} from './mongo-fence.js';
+} from '../mongo-fence.js';
 import { type Connection, hookMongoose, type Session } from './mongoose.hooks.js';
 import type { OrmAdapterOptions } from './orm-adapter-options.interface.js';
 import { type CallOriginal, wrapOwnMethod } from './wrap-own-method.js';
@@ -256,7 +257,7 @@ class MongooseTransactions extends BaseTransactionRunner<Session> {
     };
     return retry({ clock: systemClock, random: systemRandom }, attempt, {
       shouldRetry,
-      beforeRetry: () => this.confirmLock(lock),
+      beforeRetry: () => confirmLock(lock),
       signal: lock.signal,
       keepsProcessAlive: true,
     });
@@ -277,7 +278,7 @@ class MongooseTransactions extends BaseTransactionRunner<Session> {
     } catch (error) {
       if (!isTransient(error)) throw error;
       // A pause of this process can outlast both the lease and the transaction. Report the lost lock in that case.
-      await this.confirmLock(lock);
+      await confirmLock(lock);
       throw createAbortedError(lock, error);
     }
   }

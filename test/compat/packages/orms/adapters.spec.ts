@@ -114,9 +114,10 @@ beforeAll(async () => {
   compile(
     orms,
     SNIPPETS.filter((name) => name !== 'mikro-orm'),
+    ['typeorm', 'prisma', 'kysely', 'knex', 'mikro-orm', 'mongoose'],
   );
-  compile(olderOrms, []);
-  compile(mikroOrm7, ['mikro-orm']);
+  compile(olderOrms, [], ['typeorm', 'prisma', 'kysely', 'mongoose']);
+  compile(mikroOrm7, ['mikro-orm'], ['mikro-orm']);
   await Promise.all([
     startPostgres().then((server) => (postgres = server)),
     startMariaDb().then((server) => (mariaDb = server)),
@@ -185,6 +186,40 @@ describe.each(['fence', 'joining', 'differential'] as const)('the adapter passes
     ['Mongoose 9', [...both, 'storage'], orms],
   ])('%s, on MongoDB', async (_name, modes, installation) => {
     await expectPasses(installation, 'mongoose', modes, [await createMongoDbWallets(mongoDb)]);
+  });
+});
+
+describe("fence() protects the application's own transaction of", () => {
+  const onPostgres = (): Promise<string> => createPostgresWallets(postgres);
+  const onMySql = [() => createMySqlWallets(mariaDb), () => createMySqlWallets(mySql)];
+  const onSql = [onPostgres, ...onMySql];
+  const onMongoDb = [() => createMongoDbWallets(mongoDb)];
+
+  it.concurrent.each<[string, string, string[], Installation, (() => Promise<string>)[]]>([
+    ['TypeORM 0.3', 'typeorm', ['direct'], olderOrms, onSql],
+    ['TypeORM 1', 'typeorm', ['direct'], orms, onSql],
+    ['Prisma 6', 'prisma', ['direct'], olderOrms, onSql],
+    ['Prisma 7', 'prisma', ['direct'], orms, onSql],
+    ['Drizzle', 'drizzle', ['direct'], orms, onSql],
+    ['Drizzle and postgres.js', 'drizzle', ['postgres-js'], orms, [onPostgres]],
+    ['Kysely 0.28', 'kysely', ['direct'], olderOrms, onSql],
+    ['Kysely 0.29', 'kysely', ['direct'], orms, onSql],
+    ['Knex', 'knex', ['direct'], orms, onSql],
+    ['MikroORM 6', 'mikro-orm', ['direct'], orms, onSql],
+    ['MikroORM 7', 'mikro-orm', ['direct'], mikroOrm7, onSql],
+    ['pg', 'pg', ['direct'], orms, [onPostgres]],
+    ['mysql2', 'mysql2', ['direct'], orms, onMySql],
+    ['MongoDB 6', 'mongodb', ['direct'], olderOrms, onMongoDb],
+    ['MongoDB 7', 'mongodb', ['direct'], orms, onMongoDb],
+    ['Mongoose 8.5', 'mongoose', ['direct', 'storage'], olderOrms, onMongoDb],
+    ['Mongoose 9', 'mongoose', ['direct', 'storage'], orms, onMongoDb],
+  ])('%s', async (_name, orm, modes, installation, databases) => {
+    const urls = await Promise.all(databases.map((create) => create()));
+    const where = { redisUrl: redis.url, folder: installation.folder, node: getNode(installation) };
+    // One at a time, because MariaDB and MySQL have the same scheme, by which the suite names its results.
+    for (const url of urls) {
+      await limit(() => expectOrmSuitePasses({ suite: 'own-transaction', orm, modes, urls: [url], ...where }));
+    }
   });
 });
 
@@ -295,8 +330,9 @@ function createProject(installation: Installation, name: string): void {
   installation.run('node_modules/prisma/build/index.js', 'generate', '--config', join(project, 'prisma.config.ts'));
 }
 
-/** Copies the suite and the snippets, and compiles the snippets against the real types of the ORMs. */
-function compile(installation: Installation, snippets: readonly string[]): void {
+/** Copies the suite and the snippets, and compiles the snippets and the calls of `fence` against the ORMs' types. */
+function compile(installation: Installation, snippets: readonly string[], typeTests: readonly string[]): void {
+  for (const name of typeTests) installation.copy(join(import.meta.dirname, `types/${name}.ts`), `types/${name}.ts`);
   for (const file of readdirSync(ORM_SUITES_FOLDER)) installation.copy(join(ORM_SUITES_FOLDER, file), file);
   installation.copy(join(import.meta.dirname, 'run-snippet.mjs'), 'run-snippet.mjs');
   for (const name of snippets) createProject(installation, name);
@@ -311,7 +347,10 @@ function compile(installation: Installation, snippets: readonly string[]): void 
     experimentalDecorators: true,
     emitDecoratorMetadata: true,
   };
-  installation.write('tsconfig.json', JSON.stringify({ compilerOptions, include: ['projects', 'broken.backend.ts'] }));
+  installation.write(
+    'tsconfig.json',
+    JSON.stringify({ compilerOptions, include: ['projects', 'types', 'broken.backend.ts'] }),
+  );
   installation.run(join(ROOT, 'node_modules/typescript/bin/tsc'), '--checkers', '1');
 }
 

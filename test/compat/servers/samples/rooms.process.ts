@@ -4,20 +4,20 @@ import 'reflect-metadata';
 import { Global, Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { LockModule } from 'nestjs-locked';
-import { fromTypeOrm } from 'nestjs-locked/transactions';
+import { fenceTableSql } from 'nestjs-locked/transactions';
 import { DataSource } from 'typeorm';
 import { Booking } from '../../../../docs/snippets/book-a-room/booking.entity.js';
 import { BookingsService } from '../../../../docs/snippets/book-a-room/bookings.service.js';
 
 const database = new DataSource({ type: 'mysql', url: process.argv[2]!, entities: [Booking], synchronize: true });
 await database.initialize();
-const lockModule = LockModule.forRoot({ transactions: fromTypeOrm(database, { createTable: true }) });
+await database.query(fenceTableSql('mysql'));
 
 @Global()
 @Module({ providers: [{ provide: DataSource, useValue: database }], exports: [DataSource] })
 class DatabaseModule {}
 
-@Module({ imports: [DatabaseModule, lockModule], providers: [BookingsService] })
+@Module({ imports: [DatabaseModule, LockModule.forRoot()], providers: [BookingsService] })
 class AppModule {}
 
 const app = await NestFactory.createApplicationContext(AppModule, { logger: ['error'] });

@@ -1,8 +1,8 @@
 import { randomUUID } from 'node:crypto';
-import { INTERNALS } from '../../../core/api/internals.js';
-import type { Lock } from '../../../core/api/lock.interface.js';
-import { systemClock, toDate } from '../../../utils/clock.js';
-import { createFencedError } from '../fence.js';
+import { INTERNALS } from '../../core/api/internals.js';
+import type { Lock } from '../../core/api/lock.interface.js';
+import { systemClock, toDate } from '../../utils/clock.js';
+import { createFencedError } from './sql-fence.js';
 
 type Document = Record<string, unknown>;
 
@@ -66,7 +66,7 @@ export class MongoFence {
 
   /**
    * @param collection The collection of the driver, for statements outside a transaction.
-   * @param joiningCollection The same collection of Mongoose, whose statements join the transaction.
+   * @param joiningCollection The same collection, for statements in the transaction.
    */
   constructor(
     private readonly lock: Lock,
