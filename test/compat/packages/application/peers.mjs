@@ -299,7 +299,7 @@ async function contend(connect) {
     const options = { leaseMs: 60_000, waitMs: 60_000 };
     const lock = await first.acquire(key, options);
     if ((await second.tryAcquire(key)) !== null) return 'does not exclude';
-    const waiting = second.run(key, () => 'excludes', options);
+    const waiting = second.run(key, options, () => 'excludes');
     await lock.release();
     return await waiting;
   } catch (error) {
