@@ -73,7 +73,10 @@ const LAYERS = [
   [['features/diagnostics/reports'], [...CORE, REPORTS]],
   [['features/diagnostics/survey'], [...CORE, REPORTS]],
   // Transactions on SQLite are serialized with a lock in memory.
-  [['*', 'adapters', 'clients'].map((name) => `features/transactions/${name}`), [...CORE, inLib('backends/memory')]],
+  [
+    ['features/transactions/*', 'features/transactions/clients'],
+    [...CORE, inLib('backends/memory')],
+  ],
   [
     ['features/cli'],
     [...CORE, ...SURVEY, inLib('backends', 'features/transactions/*'), packages('ioredis', 'mysql2', 'pg', 'redis')],
@@ -93,7 +96,7 @@ const LAYERS = [
   [['features/integrations/opentelemetry'], [...SERVICE, REPORTS, packages('@opentelemetry/api')]],
   [['features/integrations/terminus'], [...LOCK, packages('@nestjs/terminus')]],
 
-  [['testing/*'], [...LOCK, inLib('backends/memory', 'features/transactions/*')]],
+  [['testing/*'], [...LOCK, inLib('backends/memory')]],
   [['testing/conformance'], [...CORE, inLib('backends/cas')]],
 ];
 

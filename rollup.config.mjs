@@ -10,7 +10,6 @@ const COMPILED = 'dist-tsc';
 const SHARED_CHUNKS = {
   core: /^(core|errors|utils)\//,
   diagnostics: /^(diagnostics\/reports|jobs\/records)\//,
-  'transaction-context': /^transactions\/(transaction-context|noop-transactions)\./,
   memory: /^backends\/memory\//,
   nest: /^((?!index|validate)[^/]+$|diagnostics\/[^/]+$|(decorators|discovery|filters|interceptors|interop|invocation|jobs|shutdown|transactions\/(discovery|interop))\/)/,
   survey: /^diagnostics\/survey\//,

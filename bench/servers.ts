@@ -1,5 +1,6 @@
 import { execFileSync } from 'node:child_process';
 import { join } from 'node:path';
+import { fenceTableSql } from '../lib/features/transactions/fence.sql.js';
 import { startEtcd } from '../test/support/servers/etcd-server.js';
 import { startMariaDb } from '../test/support/servers/mariadb-server.js';
 import { startMongoDb } from '../test/support/servers/mongodb-server.js';
@@ -30,6 +31,7 @@ export const durableServers = {
     const server = await startPostgres({ fsync: 'on', max_connections: MAX_CONNECTIONS });
     await server.admin.query(`CREATE TABLE accounts (id int PRIMARY KEY, balance int);
       INSERT INTO accounts SELECT generate_series(1, ${ACCOUNTS}), 0; ANALYZE accounts`);
+    await server.admin.query(fenceTableSql('postgres'));
     return describe(server, `PostgreSQL ${readProgramVersion('postgres')}`, 'pg');
   },
   async MariaDB() {

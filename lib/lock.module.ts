@@ -18,12 +18,9 @@ import { createReporterProvider } from './features/diagnostics/process-reporter.
 import { JobExplorer } from './features/jobs/job.explorer.js';
 import { JobScheduler } from './features/jobs/scheduling/job-scheduler.js';
 import { TransactionExplorer } from './features/transactions/discovery/transaction.explorer.js';
-import { noopTransactions } from './features/transactions/noop-transactions.js';
-import { setAfterCommitLogger } from './features/transactions/transaction-context.js';
 import { LockErrorFilter } from './filters/lock-error.filter.js';
 import { orderLifecycleHooks } from './interop/nest-core.adapter.js';
 import { provideOnce } from './interop/provide-once.util.js';
-import { MockSubstitute } from './invocation/mock-substitute.js';
 import { ASYNC_OPTIONS_TYPE, ConfigurableModuleClass, OPTIONS_TYPE } from './lock.module-definition.js';
 import { EXTRA_RULES } from './lock.providers.js';
 import { LockDrainService } from './shutdown/lock-drain.service.js';
@@ -32,9 +29,6 @@ import { assertOptionsObject, validateOptions } from './utils/validate-options.j
 import { validateAsyncOptions } from './validate-async-options.util.js';
 
 // #region The features. No other file of the lock imports them.
-setAfterCommitLogger(new Logger('LockService'));
-MockSubstitute.useTransactions(noopTransactions);
-
 /** The providers of the features that have startup hooks. */
 const FEATURE_EXPLORERS: Provider[] = [
   provideClassOnce(TransactionExplorer, [ModulesContainer]),

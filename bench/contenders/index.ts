@@ -13,7 +13,8 @@ export const contenders = {
   'by hand on MongoDB': handWritten.onMongoDb,
   'the recipe of ZooKeeper': coordinationServices.onZooKeeper,
   'the lock service of etcd': coordinationServices.onEtcd,
-  'transaction: true': transactions.fenced,
+  'fence()': transactions.fence,
+  'transaction: true': transactions.option,
   pg_advisory_xact_lock: transactions.advisory,
 } satisfies Record<string, Open>;
 

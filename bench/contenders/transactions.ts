@@ -9,12 +9,25 @@ let lastAccount = 0;
 
 /** Transactions of TypeORM on PostgreSQL. Instead of the caller's body, each reads and updates the next account. */
 export const transactions = {
-  async fenced(url) {
-    const { fromTypeOrm } = await import('nestjs-locked/transactions');
+  async fence(url) {
+    const { fence } = await import('nestjs-locked/transactions');
     const dataSource = await connect(url);
-    const runner = fromTypeOrm(dataSource, { createTable: true });
+    const locks = new LockManager({ backend: await createBackend(url), waitMs: WAIT_TIMEOUT_MS });
+    return (key) =>
+      locks.run(key, () =>
+        dataSource.transaction(async (manager) => {
+          await fence(manager);
+          await deposit(manager);
+        }),
+      );
+  },
+  async option(url) {
+    const { fromTransactionHost } = await import('nestjs-locked/transactions');
+    const { createTypeOrmHost } = await import('../../test/support/applications/create-transaction-host.js');
+    const host = createTypeOrmHost(await connect(url));
+    const runner = fromTransactionHost(host);
     const locks = new LockManager({ backend: await createBackend(url), transactions: runner, waitMs: WAIT_TIMEOUT_MS });
-    return (key) => locks.run(key, { transaction: true }, () => deposit(dataSource.manager));
+    return (key) => locks.run(key, { transaction: true }, () => deposit(host.tx));
   },
   async advisory(url) {
     const dataSource = await connect(url);

@@ -30,9 +30,12 @@ export const freeKeys = [
   ),
   createScenario(
     { name: 'transactions', title: 'Transactions on PostgreSQL' },
-    'Under each lock, a transaction of TypeORM reads a row and updates it.',
-    [{ database: 'PostgreSQL', own: 'transaction: true', other: 'pg_advisory_xact_lock', callers: 8 }],
-    ['typeorm'],
+    'Under each lock, a transaction of TypeORM reads a row and updates it. With `transaction: true`, `@nestjs-cls/transactional` opens it.',
+    [
+      { database: 'PostgreSQL', own: 'fence()', other: 'pg_advisory_xact_lock', callers: 8 },
+      { database: 'PostgreSQL', own: 'transaction: true', other: 'pg_advisory_xact_lock', callers: 8 },
+    ],
+    ['typeorm', '@nestjs-cls/transactional'],
   ),
 ];
 
@@ -59,7 +62,7 @@ function createScenario(
           bars: Object.fromEntries(loads.map(({ label, relative }) => [label, relative.value])),
         },
         rows: loads.flatMap(({ rows }) => rows),
-        versions: [...results.flatMap(({ versions }) => versions), ...readPackageVersions(packages)],
+        versions: [...new Set(results.flatMap(({ versions }) => versions)), ...readPackageVersions(packages)],
       };
     },
   };
@@ -95,7 +98,7 @@ async function compare({ database, own, other, callers }: Comparison, settings: 
         'relative to the other': side === 'own' ? formatEstimate(relative) : '',
         'requests for a lock': count === 1 ? requests[side] : '',
       }));
-      loads.push({ label: `${database}, ${count} at a time`, relative, rows, rounds });
+      loads.push({ label: `${own === 'nestjs-locked' ? database : own}, ${count} at a time`, relative, rows, rounds });
     }
     return { loads, versions: server.versions };
   } finally {

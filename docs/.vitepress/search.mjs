@@ -15,15 +15,13 @@ const TOPICS = {
   locking: 'deadlock mutex semaphore throttle timeout ttl tryLock unlock',
   'migration/': 'migration setnx advisory',
   observability: 'sentry',
-  'orms/other-orms': 'drizzle kysely knex mikroorm',
-  'orms/prisma': 'prisma',
   'recipes/book-a-room': 'double booking oversell inventory',
   'recipes/charge-once': 'idempotency idempotent payment duplicate',
   'recipes/run-migrations': 'migrations boot startup',
   'recipes/single-flight': 'cache stampede refresh oauth',
   reservations: 'reservation reserve cooldown debounce',
   'task-scheduling': 'cron scheduler',
-  transactions: 'typeorm',
+  transactions: 'typeorm prisma drizzle kysely knex mikroorm',
   versions: 'semver',
 };
 

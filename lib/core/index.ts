@@ -16,7 +16,6 @@ export type {
   LockKeys,
   LockManagerOptions,
   IsolationLevel,
-  TransactionCaller,
   TransactionOptions,
   TransactionRunner,
   RunOptions,

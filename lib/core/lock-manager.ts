@@ -46,6 +46,7 @@ import type {
 } from './api/reservation.interface.js';
 import { getClaimName, type LockBackend } from './contract/lock-backend.interface.js';
 import { createInternals } from './create-internals.js';
+import { isTestDouble } from './contract/test-double.js';
 import { acquireInOrder } from './handles/acquire-in-order.js';
 import { confirmHeld } from './handles/confirm-held.js';
 import { LockContext, lockContextStorage } from './handles/lock-context.js';
@@ -56,7 +57,7 @@ import { LocalQueue } from './queue/local-queue.js';
 import { type RequestAdapter, ReservationRunner } from './reservations/reservation-runner.js';
 import { Reservations } from './reservations/reservations.js';
 import { runAsLeader } from './run-as-leader.js';
-import { runInTransaction } from './run-in-transaction.js';
+import { MISSING_TRANSACTIONS_ADVICE, runInTransaction } from './run-in-transaction.js';
 import { Runtime } from './runtime/runtime.js';
 import { acquireChannel, holdChannel, type LockTrace, traceCall } from './runtime/tracing.js';
 import { TrackedCall } from './runtime/tracked-call.js';
@@ -456,10 +457,9 @@ export class LockManager {
     const cached = this.runRequestCache.get(options);
     if (cached !== undefined) return cached;
     const request = resolveLockRequest(options, this.options, true);
-    if (request.transaction && this.options.transactions === undefined) {
+    if (request.transaction && this.options.transactions === undefined && !isTestDouble(this.backend)) {
       throw new LockConfigError(
-        'transaction: true needs the option transactions of LockModule. Pass the adapter of your ORM from ' +
-          'nestjs-locked/transactions, such as fromTypeOrm(dataSource).',
+        `transaction: true needs the option transactions of LockModule. ${MISSING_TRANSACTIONS_ADVICE}`,
       );
     }
     if (Object.isFrozen(options)) this.runRequestCache.set(options, request);
@@ -485,10 +485,8 @@ export class LockManager {
     try {
       const lock = this.activate(await this.acquireWithTracing(keys, request, acquire), request, call);
       pendingCall ??= lifecycle.calls.add();
-      const runAndRelease = (work: Body<T>): Promise<T> => this.runAndRelease(lock, request, work);
-      const transactions = request.transaction ? this.options.transactions : undefined;
-      const run = (): Promise<T> =>
-        transactions ? runInTransaction(transactions, { lock, request, body }, runAndRelease) : runAndRelease(body);
+      const work = request.transaction ? () => runInTransaction(this.options.transactions, lock, request, body) : body;
+      const run = (): Promise<T> => this.runAndRelease(lock, request, work);
       if (!holdChannel.hasSubscribers) return await run();
       return await traceCall(holdChannel, this.createTrace(keys, request, lock), run);
     } catch (error) {

@@ -1,5 +1,7 @@
 import { Logger } from '@nestjs/common';
 import type { ModulesContainer } from '@nestjs/core';
+import { isTestDouble } from '../core/contract/test-double.js';
+import { MISSING_TRANSACTIONS_ADVICE } from '../core/run-in-transaction.js';
 import { LockConfigError } from '../errors/lock-config.error.js';
 import { getLockModules, type ImportedLockModule } from '../get-lock-modules.util.js';
 import { isQueueListener } from '../interop/bull.adapter.js';
@@ -12,6 +14,7 @@ import {
   hasLockService,
 } from '../invocation/inject-lock-service.util.js';
 import { type DecoratorUsage, getLockDeclarations } from '../invocation/locked-metadata.util.js';
+import { isMock } from '../lock.service.js';
 import { isSameProvider } from '../utils/provider-map.js';
 
 const logger = new Logger('LockModule');
@@ -72,10 +75,7 @@ function getMethodError(
     return `${describeMissingService(operation, service)} ${advice}`;
   }
   if (!transaction || hasTransactions(lockModules, service)) return undefined;
-  return (
-    `${operation} has transaction: true, but its LockModule has no option transactions. ` +
-    'Pass the adapter of your ORM from nestjs-locked/transactions, such as fromTypeOrm(dataSource).'
-  );
+  return `${operation} has transaction: true, but its LockModule has no option transactions. ${MISSING_TRANSACTIONS_ADVICE}`;
 }
 
 /**
@@ -109,7 +109,13 @@ function getOverrideWarnings({ declaration, overriddenIn }: DecoratorUsage): str
   ];
 }
 
-/** Returns whether the LockModule with this name can open transactions. */
-function hasTransactions(lockModules: readonly ImportedLockModule[], service: string): boolean {
-  return lockModules.some(({ name, options }) => name === service && options.transactions !== undefined);
+/** Returns whether the LockModule with this name can open transactions, or needs none because it is a test double. */
+function hasTransactions(lockModules: readonly ImportedLockModule[], moduleName: string): boolean {
+  return lockModules.some(({ name, options, injected }) => {
+    if (name !== moduleName) return false;
+    return (
+      options.transactions !== undefined ||
+      (injected !== undefined && (isMock(injected) || isTestDouble(injected.backend)))
+    );
+  });
 }

@@ -1,7 +1,7 @@
 import { Logger } from '@nestjs/common';
 import { MemoryBackend } from '../backends/memory/memory.backend.js';
 import { isLock } from '../core/api/is-lock.js';
-import type { LockKeys, RunOptions, TransactionRunner } from '../core/api/lock-options.interface.js';
+import type { LockKeys, RunOptions } from '../core/api/lock-options.interface.js';
 import type { Body } from '../core/api/lock.interface.js';
 import { markAsTestDouble } from '../core/contract/test-double.js';
 import { LockManager } from '../core/lock-manager.js';
@@ -16,13 +16,6 @@ const substitutesByMock = new WeakMap<object, MockSubstitute>();
  * are in memory, and there are no transactions and no records of jobs.
  */
 export class MockSubstitute extends LockManager {
-  private static transactions: TransactionRunner | undefined;
-
-  /** Sets what runs the methods with `transaction: true`. */
-  static useTransactions(transactions: TransactionRunner): void {
-    MockSubstitute.transactions = transactions;
-  }
-
   /**
    * Returns a real lock service as it is, and the substitute for a mock.
    *
@@ -45,7 +38,7 @@ export class MockSubstitute extends LockManager {
   }
 
   private constructor(private readonly mock: Partial<LockManager>) {
-    super({ backend: markAsTestDouble(new MemoryBackend()), transactions: MockSubstitute.transactions });
+    super({ backend: markAsTestDouble(new MemoryBackend()) });
   }
 
   /** Passes the call to the mock. If its `run` is missing or does nothing, runs the body under a lock in memory. */

@@ -22,7 +22,6 @@ import {
 } from '../core/reservations/reservation-options.js';
 import { ReservationSnapshot } from '../core/reservations/reservation-snapshot.js';
 import { LockConfigError } from '../errors/lock-config.error.js';
-import { noopTransactions } from '../features/transactions/noop-transactions.js';
 import { LockService } from '../lock.service.js';
 import { systemClock } from '../utils/clock.js';
 
@@ -41,7 +40,7 @@ import { systemClock } from '../utils/clock.js';
  * finds no locks, and `subscribe` reports no events. `fence` skips a mocked transaction.
  *
  * With `transaction: true`, the code runs without a transaction.
- * `currentTransaction` then returns the mocked client, and the callbacks of `afterCommit` run if the code succeeds.
+ *
  * This class is the only way to turn locking off: no option or environment variable does that.
  *
  * @throws LockConfigError if NODE_ENV is `production`.
@@ -53,7 +52,7 @@ export class NoopLockService extends LockService {
         'NoopLockService does not lock and is only for tests. It cannot be used with NODE_ENV=production.',
       );
     }
-    super({ backend: new MemoryBackend() });
+    super({ backend: markAsTestDouble(new MemoryBackend()) });
   }
 
   override async acquire(keys: LockKeys, options?: AcquireOptions): Promise<Lock> {
@@ -130,10 +129,7 @@ export class NoopLockService extends LockService {
 
 /** Creates a lock manager with its own empty backend, so that every key is free. */
 function createIsolatedManager(): LockManager {
-  return new LockManager({
-    backend: markAsTestDouble(new MemoryBackend({ clock: strictlyIncreasingClock })),
-    transactions: noopTransactions,
-  });
+  return new LockManager({ backend: markAsTestDouble(new MemoryBackend({ clock: strictlyIncreasingClock })) });
 }
 
 let lastWallTime = 0;

@@ -28,10 +28,9 @@ import {
   fence,
   FencedTransactions,
   type FenceOptions,
-  fromKnex,
-  fromMikroOrm,
-  fromMongoose,
-  fromTypeOrm,
+  fromTransactionHost,
+  type MongoTransactionOptions,
+  type SqlTransactionOptions,
 } from 'nestjs-locked/transactions';
 import { ZooKeeperBackend, type ZooKeeperBackendOptions } from 'nestjs-locked/zookeeper';
 import type { ForeignOptions } from '../../lib/core/api/lock-options.interface.js';
@@ -109,11 +108,6 @@ function startWithMethod(decorator: (target: object, name: string, descriptor: P
   decorator(Jobs.prototype, 'send', descriptor);
   Object.defineProperty(Jobs.prototype, 'send', descriptor);
   return start([LockModule.forRoot()], [Jobs]);
-}
-
-/** Returns an object that passes for the client of an ORM until it is used. */
-function createClient(...methods: string[]): never {
-  return Object.fromEntries(methods.map((name) => [name, () => undefined])) as never;
 }
 
 type First<Class extends new (...args: never[]) => unknown> = ConstructorParameters<Class>[0];
@@ -363,8 +357,7 @@ describeOptions(
 );
 
 const FENCE = { dialect: 'mariadb', table: SECRET_URL };
-const RUNNER = { retries: '1', insideTransaction: 'false' };
-const SQL_RUNNER = { ...FENCE, ...RUNNER, createTable: 'false', poolSize: '10' };
+const SQL_RUNNER = { ...FENCE, retries: '1', insideTransaction: 'false', createTable: 'false' };
 const query = async (): Promise<unknown> => [];
 
 describeOptions('fence', (options: FenceOptions) => createLocks().run('a', (lock) => fence(lock, query, options)), {
@@ -375,26 +368,17 @@ describeOptions('FencedTransactions', (options: First<typeof FencedTransactions>
   wrong: { ...SQL_RUNNER, run: {}, query: {}, isActive: false },
   required: ['run', 'query', 'isActive'],
 });
+const host = { tx: {}, isTransactionActive: () => false, withTransaction: () => Promise.reject(new Error('unused')) };
+describeOptions('fromTransactionHost', (options: SqlTransactionOptions) => fromTransactionHost(host, options), {
+  wrong: SQL_RUNNER,
+});
 describeOptions(
-  'fromKnex',
-  (options: Parameters<typeof fromKnex>[1]) => fromKnex(createClient('raw', 'transactionProvider'), options),
-  { wrong: { ...SQL_RUNNER, host: SECRET } },
-);
-describeOptions(
-  'fromTypeOrm',
-  (options: Parameters<typeof fromTypeOrm>[1]) => fromTypeOrm(createClient('createQueryRunner', 'initialize'), options),
-  { wrong: { ...SQL_RUNNER, host: SECRET, runInTransaction: 'false' } },
-);
-describeOptions(
-  'fromMikroOrm',
-  (options: Parameters<typeof fromMikroOrm>[1]) =>
-    fromMikroOrm(createClient('transactional', 'getTransactionContext'), options),
-  { wrong: SQL_RUNNER },
-);
-describeOptions(
-  'fromMongoose',
-  (options: Parameters<typeof fromMongoose>[1]) => fromMongoose(createClient('getClient', 'transaction'), options),
-  { wrong: { ...RUNNER, host: SECRET, collection: '' } },
+  'fromTransactionHost with MongoDB',
+  (options: MongoTransactionOptions) => fromTransactionHost(host, options),
+  {
+    valid: { database: { collection: query, createCollection: query } },
+    wrong: { database: SECRET_URL, collection: '', insideTransaction: 'false' },
+  },
 );
 
 describeOptions('observeLocks', (options: Parameters<typeof observeLocks>[0]) => observeLocks(options)(), {

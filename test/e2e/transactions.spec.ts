@@ -1,8 +1,9 @@
 import { Readable } from 'node:stream';
-import { beforeEach, describe, expect, it } from '@jest/globals';
+import { beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { Controller, Get, Injectable, type Provider, UseInterceptors } from '@nestjs/common';
 import { EventEmitter2, EventEmitterModule } from '@nestjs/event-emitter';
 import { Timeout } from '@nestjs/schedule';
+import { Test } from '@nestjs/testing';
 import { Observable, of } from 'rxjs';
 import {
   LockConfigError,
@@ -14,6 +15,7 @@ import {
   type TransactionRunner,
   WithoutOverlapping,
 } from 'nestjs-locked';
+import { NoopLockService, TestingBackend } from 'nestjs-locked/testing';
 import { LogCollector, getStartupProblems, startHttpApp, startApp } from '../support/applications/apps.js';
 
 let steps: string[] = [];
@@ -107,15 +109,52 @@ describe('an object as the option transaction', () => {
   });
 });
 
+describe('transaction: true without the option transactions', () => {
+  @Injectable()
+  class Orders {
+    @Locked('order', { transaction: { isolationLevel: 'SERIALIZABLE' } })
+    async pay(work: () => unknown = () => undefined): Promise<string> {
+      await work();
+      return 'paid';
+    }
+  }
+
+  it('fails the start with an error that shows fence()', async () => {
+    expect(await getStartupProblems({ imports: [LockModule.forRoot()], providers: [Orders] })).toEqual([
+      expect.stringMatching(/^Orders\.pay .*fromTransactionHost\(txHost\).*await fence\(manager\)/),
+    ]);
+  });
+
+  const build = (...modules: typeof imports) => Test.createTestingModule({ imports: modules, providers: [Orders] });
+
+  it.each([
+    ['TestingBackend', () => build(LockModule.forRoot({ backend: new TestingBackend() }))],
+    [
+      'NoopLockService',
+      () => build(LockModule.forRoot()).overrideProvider(LockService).useValue(new NoopLockService()),
+    ],
+    [
+      'a mock of LockService',
+      () => build(LockModule.forRoot()).overrideProvider(LockService).useValue({ run: jest.fn() }),
+    ],
+    ['useMocker', () => build().useMocker(() => ({ run: jest.fn() }))],
+  ])('just runs the body with %s', async (_name, createBuilder) => {
+    const module = await (await createBuilder().compile()).init();
+    expect(await module.get(Orders).pay()).toBe('paid');
+    await module.close();
+  });
+
+  it('fails with TestingBackend if the lock is lost, as a transaction would', async () => {
+    const backend = new TestingBackend();
+    const app = await startApp({ imports: [LockModule.forRoot({ backend })], providers: [Orders] });
+    await expect(app.get(Orders).pay(() => backend.revoke('order'))).rejects.toMatchObject({ code: 'LOCK_LOST' });
+  });
+});
+
 describe('the method emit of EventEmitter2', () => {
-  it('is wrapped only if a LockModule has the option transactions', async () => {
-    const isWrapped = async (...modules: typeof imports): Promise<boolean> =>
-      Object.hasOwn(
-        (await startApp({ imports: [EventEmitterModule.forRoot(), ...modules] })).get(EventEmitter2),
-        'emit',
-      );
-    expect(await isWrapped(LockModule.forRoot(), LockModule.forRoot({ name: 'other', transactions }))).toBe(true);
-    expect(await isWrapped(LockModule.forRoot())).toBe(false);
+  it('is left alone', async () => {
+    const app = await startApp({ imports: [EventEmitterModule.forRoot(), ...imports] });
+    expect(Object.hasOwn(app.get(EventEmitter2), 'emit')).toBe(false);
   });
 });
 

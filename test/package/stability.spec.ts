@@ -7,7 +7,7 @@ const EXPERIMENTAL = ['./backend', './conformance', './nestjs-locks', './shared-
 
 /** The exports of the other entry points that a minor version may change. */
 const EXPERIMENTAL_EXPORT =
-  /^(from[A-Z]\w+|\w+AdapterOptions|afterCommit|withoutTransaction|currentTransaction|TransactionOf|TransactionHostLike|JobScheduler|ScheduledJobOptions|ReserveManyResult|ReservationTargets|LockDashboardModule)$/;
+  /^(JobScheduler|ScheduledJobOptions|ReserveManyResult|ReservationTargets|LockDashboardModule)$/;
 
 const RE_EXPORT = /^export (?:type )?(?:\*|\{([^}]+)\}) from '([^']+)\.js'/gm;
 const DECLARATION = /^(\/\*\*(?:(?!\*\/)[^])*\*\/\n)?(?:@.*\n)*export (?:abstract |async )?\w+ (\w+)/gm;

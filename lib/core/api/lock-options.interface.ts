@@ -77,11 +77,11 @@ export interface RunOptions extends AcquireOptions {
    */
   readonly reentrant?: boolean | 'wait' | undefined;
   /**
-   * Runs the code in a database transaction. The lock is acquired before the transaction begins, and released after the
-   * commit. Every query that the code starts and awaits through the registered client runs in the transaction, or the
-   * call fails. If the lock is lost before the commit, the transaction is rolled back and the call fails with
-   * LockLostError, regardless of `onLost`. Pass an object instead of `true` to set options of the transaction. Requires
-   * the module's `transactions` option. Default: false.
+   * Runs the code in a fenced transaction of the library that the module's `transactions` option names, in place of
+   * that library's `@Transactional()`. The lock is acquired before the transaction begins, and released after the
+   * commit. A query that does not use the library's transaction is neither rolled back nor fenced. If the lock is lost,
+   * the transaction is rolled back when the code ends, and the call fails with LockLostError, regardless of `onLost`.
+   * Pass an object instead of `true` to set options of the transaction. Default: false.
    */
   readonly transaction?: boolean | TransactionOptions | undefined;
 }
@@ -101,8 +101,8 @@ export interface TransactionOptions {
 }
 
 /**
- * Runs locked code in a database transaction. The adapters in `nestjs-locked/transactions` implement this
- * interface. A minor version can add members to it, so do not rely on an implementation of your own.
+ * Runs locked code in a database transaction. `fromTransactionHost` from `nestjs-locked/transactions` creates one. A
+ * minor version can add members to this interface, so do not rely on an implementation of your own.
  */
 export interface TransactionRunner {
   /**
@@ -116,20 +116,10 @@ export interface TransactionRunner {
    * Runs `body` in a transaction. The transaction is committed before the returned promise resolves, and is rolled back
    * if the promise rejects. If the caller already holds the lock, `body` joins the transaction of that lock.
    *
-   * @param caller The call with `transaction: true`. A runner that wraps another must pass it on. Without it, the
-   * callbacks of `afterCommit` run before the lock is released.
    * @throws LockConfigError if it is called inside a transaction that was not opened for this lock, or if it cannot
    * follow an option.
    */
-  run<T>(lock: Lock, body: () => Promise<T>, options?: TransactionOptions, caller?: TransactionCaller): Promise<T>;
-}
-
-/** A call with `transaction: true`, as a TransactionRunner sees it. */
-export interface TransactionCaller {
-  /** Whether the call has `reentrant: true`. It is then refused in the work of a rolled-back call. */
-  readonly isReentrant: boolean;
-  /** Makes the call run `task` after it has released its lock, and return when the task has ended. */
-  afterRelease(task: () => Promise<void>): void;
+  run<T>(lock: Lock, body: () => Promise<T>, options?: TransactionOptions): Promise<T>;
 }
 
 /** Options of a LockManager. All durations are in milliseconds. */
@@ -176,8 +166,8 @@ export interface LockManagerOptions {
   readonly diagnostics?: boolean | undefined;
   /**
    * Runs the transactions of calls with `transaction: true`, and rejects calls that request a lock inside an open
-   * transaction. Pass the adapter of your ORM from `nestjs-locked/transactions`, such as `fromTypeOrm(dataSource)`.
-   * Default: none.
+   * transaction. Pass `fromTransactionHost(txHost)` from `nestjs-locked/transactions`. `fence()` does not need this
+   * option. Default: none.
    */
   readonly transactions?: TransactionRunner | undefined;
   /** The name of this lock manager in events. LockModule sets it to the name of its service. Default: `'default'`. */

@@ -65,7 +65,7 @@ export const DURATION_RULE: OptionRule = ['a number of milliseconds, 0 or more',
 const LEASE_RULE = createMillisecondsRule(MIN_LEASE_MS, MAX_LEASE_MS);
 
 /** The isolation levels, from the weakest to the strictest. */
-export const ISOLATION_LEVELS: readonly IsolationLevel[] = ['READ COMMITTED', 'REPEATABLE READ', 'SERIALIZABLE'];
+const ISOLATION_LEVELS: readonly IsolationLevel[] = ['READ COMMITTED', 'REPEATABLE READ', 'SERIALIZABLE'];
 
 const TRANSACTION_OPTION_RULES: Record<keyof TransactionOptions, OptionRule> = {
   isolationLevel: [
@@ -102,7 +102,7 @@ export const MANAGER_OPTION_RULES: Record<keyof LockManagerOptions, OptionRule> 
   drainMs: DURATION_RULE,
   application: STRING_RULE,
   diagnostics: BOOLEAN_RULE,
-  transactions: ['an adapter such as fromTypeOrm(dataSource)', (value) => hasMethod(value, 'run')],
+  transactions: ['the result of fromTransactionHost()', (value) => hasMethod(value, 'run')],
   name: NON_EMPTY_STRING_RULE,
 };
 

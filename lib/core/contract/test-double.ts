@@ -3,7 +3,10 @@ import type { LockBackend } from './lock-backend.interface.js';
 /** `Symbol.for` makes the mark the same in every copy of the package. */
 const TEST_DOUBLE = Symbol.for('nestjs-locked:test-double');
 
-/** Marks the backend of one of this package's test doubles. Under its locks, `fence` accepts a mocked transaction. */
+/**
+ * Marks the backend of one of this package's test doubles. Under its locks, `fence` accepts a mocked transaction, and
+ * `transaction: true` needs no database.
+ */
 export function markAsTestDouble<Backend extends LockBackend>(backend: Backend): Backend {
   return Object.defineProperty(backend, TEST_DOUBLE, { value: true });
 }

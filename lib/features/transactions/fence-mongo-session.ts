@@ -1,30 +1,8 @@
 import type { Lock } from '../../core/api/lock.interface.js';
 import { LockConfigError } from '../../errors/lock-config.error.js';
-import { hasMethods } from './clients/has-methods.js';
+import { type Database, findDatabase, type Session } from './clients/recognize-mongodb.js';
 import { DEFAULT_TABLE } from './fence.sql.js';
-import { type FenceCollection, MongoFence } from './mongo-fence.js';
-
-/** The public members of the driver's `ClientSession` that the fence uses. Mongoose has the same class. */
-interface Session {
-  readonly hasEnded?: unknown;
-  inTransaction(): boolean;
-}
-
-/** The public members of the driver's `Db` that the fence uses. */
-interface Database {
-  readonly databaseName: string;
-  collection(name: string): FenceCollection;
-  listCollections(filter: object, options: object): { toArray(): Promise<unknown[]> };
-}
-
-/**
- * Returns whether an object is a session of MongoDB. A mock has the methods of one, but not its state.
- *
- * @internal
- */
-export function isMongoSession(candidate: object): candidate is Session {
-  return hasMethods<Session>(candidate, 'inTransaction') && typeof candidate.hasEnded === 'boolean';
-}
+import { MongoFence } from './mongo-fence.js';
 
 /**
  * Stores the tokens of an exclusive lock in the open transaction of a session. While the transaction of an earlier
@@ -45,21 +23,16 @@ export async function fenceMongoSession(
       lock.key,
     );
   }
-  const database = resolveDatabase(options.database);
+  const database = findDatabase(options.database);
+  if (database === undefined) {
+    throw new LockConfigError(
+      'fence() cannot tell the database from a session. Write fence(session, { database }), with client.db() of the ' +
+        'driver, or with an open Connection of Mongoose.',
+    );
+  }
   const { collection: name = DEFAULT_TABLE } = options;
   await assertCollectionExists(database, name);
-  const collection = database.collection(name);
-  await new MongoFence(lock, collection, bindToSession(collection, session)).enter();
-}
-
-function resolveDatabase(value: unknown): Database {
-  // A Connection of Mongoose has its `Db` in this property.
-  const database: object = Object(Reflect.get(Object(value), 'db') ?? value);
-  if (hasMethods<Database>(database, 'collection', 'listCollections') && 'databaseName' in database) return database;
-  throw new LockConfigError(
-    'fence() cannot tell the database from a session. Write fence(session, { database }), with client.db() of the ' +
-      'driver, or with an open Connection of Mongoose.',
-  );
+  await new MongoFence(lock, database.collection(name)).enter(session);
 }
 
 /**
@@ -73,13 +46,4 @@ async function assertCollectionExists(database: Database, name: string): Promise
     `The collection ${name} for fencing tokens does not exist in the database ${database.databaseName}. ` +
       `Create it in a migration: db.createCollection(${JSON.stringify(name)})`,
   );
-}
-
-function bindToSession(collection: FenceCollection, session: Session): FenceCollection {
-  return {
-    insertOne: (document, options) => collection.insertOne(document, { ...options, session }),
-    findOne: (filter, options) => collection.findOne(filter, { ...options, session }),
-    findOneAndUpdate: (filter, update, options) => collection.findOneAndUpdate(filter, update, { ...options, session }),
-    deleteMany: (filter, options) => collection.deleteMany(filter, { ...options, session }),
-  };
 }

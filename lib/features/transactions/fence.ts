@@ -6,11 +6,13 @@ import { LockConfigError } from '../../errors/lock-config.error.js';
 import { isLockError } from '../../errors/lock.error.js';
 import { quote } from '../../errors/messages.js';
 import { isName, type OptionRule, type OptionRules, validateOptions } from '../../utils/validate-options.js';
+import { isMongoSession } from './clients/recognize-mongodb.js';
 import { recognizeSqlClient } from './clients/recognize-sql-client.js';
 import { confirmLock } from './confirm-lock.js';
-import { fenceMongoSession, isMongoSession } from './fence-mongo-session.js';
+import { fenceMongoSession } from './fence-mongo-session.js';
 import { fenceSqlTransaction } from './fence-sql-transaction.js';
 import type { FenceableTransaction, FenceArguments, MongoFenceOptions, SqlFenceOptions } from './fence.types.js';
+import { OpenTransaction } from './open-transaction.js';
 import { FENCE_OPTION_RULES, type FenceOptions, type FenceQuery, SqlFence } from './sql-fence.js';
 
 type AnyFenceOptions = SqlFenceOptions & Partial<MongoFenceOptions>;
@@ -100,6 +102,7 @@ export async function fence(
 
 async function fenceWithQuery(lock: Lock, query: FenceQuery, options: FenceOptions): Promise<void> {
   validateOptions(options, FENCE_OPTION_RULES, 'fence()');
+  assertNotBlocked(lock);
   const sqlFence = new SqlFence(lock, query, options);
   await sqlFence.raiseExclusive();
   await sqlFence.raiseShared();
@@ -109,6 +112,8 @@ async function fenceWithQuery(lock: Lock, query: FenceQuery, options: FenceOptio
 async function fenceTransaction(lock: Lock, transaction: object, options: AnyFenceOptions): Promise<void> {
   assertExclusive(lock);
   await confirmLock(lock);
+  if (OpenTransaction.listCurrent().some((open) => open.isFencedFor(lock, transaction))) return;
+  assertNotBlocked(lock);
   if (isMongoSession(transaction)) {
     validateOptions(options, MONGO_RULES, 'fence() with a session');
     return fenceMongoSession(lock, transaction, options);
@@ -136,6 +141,16 @@ function assertExclusive(lock: Lock): void {
       'would block each other. Set transaction: true on the lock. Or, on an SQL database, call fence(lock, (sql, ' +
       'values) => …) twice: before the transaction begins, and as its last statement.',
     sharedKey,
+  );
+}
+
+function assertNotBlocked(lock: Lock): void {
+  if (!OpenTransaction.listCurrent().some((open) => open.blocksFenceOf(lock))) return;
+  throw new LockConfigError(
+    `Lock ${quote(lock.key)} has transaction: true, which has fenced it already. A second fence in the same database ` +
+      "could wait for that transaction forever. Remove fence(), and use the library's transaction. If the method " +
+      'needs several transactions or databases, remove transaction: true, and call fence() in each transaction.',
+    lock.key,
   );
 }
 

@@ -3,14 +3,7 @@ export type { FenceableTransaction, MongoFenceOptions, SqlFenceOptions } from '.
 export type { FenceOptions, FenceQuery } from './sql-fence.js';
 export { fenceTableSql, type SqlDialect } from './fence.sql.js';
 export { FencedTransactions, type FencedTransactionsOptions } from './fenced-transactions.js';
-export type { OrmAdapterOptions, TransactionHostLike } from './adapters/orm-adapter-options.interface.js';
-export { afterCommit } from './after-commit.js';
-export { currentTransaction, type TransactionOf } from './current-transaction.js';
-export { withoutTransaction } from './without-transaction.js';
-export { fromMongoose, type MongooseAdapterOptions } from './adapters/mongoose.adapter.js';
-export { fromDrizzle } from './adapters/drizzle.adapter.js';
-export { fromKnex } from './adapters/knex.adapter.js';
-export { fromKysely } from './adapters/kysely.adapter.js';
-export { fromMikroOrm } from './adapters/mikro-orm.adapter.js';
-export { fromPrisma } from './adapters/prisma.adapter.js';
-export { fromTypeOrm, type TypeOrmAdapterOptions } from './adapters/typeorm.adapter.js';
+export { fromTransactionHost } from './from-transaction-host.js';
+export type { TransactionHostLike } from './transaction-host.interface.js';
+export type { MongoTransactionOptions } from './mongo-transaction-runner.js';
+export type { SqlTransactionOptions } from './sql-transaction-runner.js';

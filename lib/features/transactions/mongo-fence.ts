@@ -2,21 +2,8 @@ import { randomUUID } from 'node:crypto';
 import { INTERNALS } from '../../core/api/internals.js';
 import type { Lock } from '../../core/api/lock.interface.js';
 import { systemClock, toDate } from '../../utils/clock.js';
+import type { Document, FenceCollection, Session } from './clients/recognize-mongodb.js';
 import { createFencedError } from './sql-fence.js';
-
-type Document = Record<string, unknown>;
-
-/**
- * The methods of the driver's `Collection` that the fence uses.
- *
- * @internal
- */
-export interface FenceCollection {
-  insertOne(document: Document, options: Document): Promise<unknown>;
-  findOne(filter: Document, options: Document): Promise<unknown>;
-  findOneAndUpdate(filter: Document, update: Document, options: Document): Promise<Document | null>;
-  deleteMany(filter: Document, options: Document): Promise<{ readonly deletedCount: number }>;
-}
 
 /**
  * The options of each write and commit. They override the URL, because a failover may undo a write that no majority
@@ -64,14 +51,9 @@ export class MongoFence {
   private readonly writer = randomUUID();
   private maxTimeMS = MAX_BLOCKED_MS;
 
-  /**
-   * @param collection The collection of the driver, for statements outside a transaction.
-   * @param joiningCollection The same collection, for statements in the transaction.
-   */
   constructor(
     private readonly lock: Lock,
     private readonly collection: FenceCollection,
-    private readonly joiningCollection: FenceCollection,
   ) {
     // Sort the keys, so that two transactions cannot abort each other in turns.
     const tokens = [...lock.fencingTokens].toSorted(([a], [b]) => (a < b ? -1 : 1));
@@ -94,12 +76,16 @@ export class MongoFence {
    * Stores the shared tokens. Call this method before the transaction begins. It fails with MaxTimeMSExpired or a write
    * conflict while an exclusive transaction is open, and may be repeated.
    */
-  async storeSharedTokens(runInTransaction: (write: () => Promise<Tokens>) => Promise<Tokens>): Promise<void> {
+  async storeSharedTokens(
+    runInTransaction: (write: (session: Session) => Promise<Tokens>) => Promise<Tokens>,
+  ): Promise<void> {
     for (const [key, token] of this.sharedTokens) {
       const tokens = { exclusive: 0n, shared: token };
       // A missing fence is inserted in a short transaction, which fails at once at a conflict. An upsert outside a
       // transaction ignores `maxTimeMS` while another transaction is inserting the same document.
-      const stored = (await this.raiseExisting(key, tokens)) ?? (await runInTransaction(() => this.raise(key, tokens)));
+      const stored =
+        (await this.raiseExisting(key, tokens)) ??
+        (await runInTransaction((session) => this.raise(session, key, tokens)));
       if (stored.exclusive >= token) throw createFencedError(this.lock);
     }
   }
@@ -108,20 +94,14 @@ export class MongoFence {
    * Stores the exclusive tokens and deletes the tickets. These must be the first statements of the transaction. They
    * fail with a write conflict while the transaction of another holder is open.
    */
-  async enter(): Promise<void> {
+  async enter(session: Session): Promise<void> {
     for (const [key, token] of this.exclusiveTokens) {
-      const stored = await this.raise(key, { exclusive: token, shared: token - 1n });
+      const stored = await this.raise(session, key, { exclusive: token, shared: token - 1n });
       if (stored.exclusive !== token || stored.shared !== token - 1n) throw createFencedError(this.lock);
       // MongoDB compares documents field by field, so this range has the tickets of the key with a lower token.
-      await this.joiningCollection.deleteMany({ _id: { $gt: { key }, $lt: { key, token } } }, {});
+      await this.collection.deleteMany({ _id: { $gt: { key }, $lt: { key, token } } }, { session });
     }
-    if ((await this.deleteTickets(this.joiningCollection, {})) < this.sharedTokens.length)
-      throw createFencedError(this.lock);
-  }
-
-  /** Runs a statement, which fails with NoSuchTransaction if the server has aborted the transaction. */
-  async ping(): Promise<void> {
-    await this.joiningCollection.findOne({ _id: this.lock.key }, {});
+    if ((await this.deleteTickets({ session })) < this.sharedTokens.length) throw createFencedError(this.lock);
   }
 
   /**
@@ -129,28 +109,25 @@ export class MongoFence {
    * delay the error. The next exclusive holder deletes the tickets that remain.
    */
   discardTickets(): void {
-    this.deleteTickets(this.collection, { ...OUTSIDE_TRANSACTION, maxTimeMS: MAX_BLOCKED_MS }).catch(() => undefined);
+    this.deleteTickets({ ...OUTSIDE_TRANSACTION, maxTimeMS: MAX_BLOCKED_MS }).catch(() => undefined);
   }
 
   /** Deletes the tickets of this fence, and returns how many there were. */
-  private async deleteTickets(collection: FenceCollection, options: Document): Promise<number> {
+  private async deleteTickets(options: Document): Promise<number> {
     const ids = this.sharedTokens.map(([key, token]) => ({ key, token, writer: this.writer }));
     if (ids.length === 0) return 0;
-    return (await collection.deleteMany({ _id: { $in: ids } }, options)).deletedCount;
+    return (await this.collection.deleteMany({ _id: { $in: ids } }, options)).deletedCount;
   }
 
   /** Raises the tokens of a key to at least these values, and returns the tokens that it has afterwards. */
-  private async raise(key: string, tokens: Tokens): Promise<Tokens> {
-    return parseTokens(await this.update(this.joiningCollection, key, tokens, { upsert: true }));
+  private async raise(session: Session, key: string, tokens: Tokens): Promise<Tokens> {
+    return parseTokens(await this.update(key, tokens, { session, upsert: true }));
   }
 
   /** Raises the tokens of a key outside a transaction. Returns undefined if the key has no fence. */
   private async raiseExisting(key: string, tokens: Tokens): Promise<Tokens | undefined> {
     try {
-      const stored = await this.update(this.collection, key, tokens, {
-        ...OUTSIDE_TRANSACTION,
-        maxTimeMS: this.maxTimeMS,
-      });
+      const stored = await this.update(key, tokens, { ...OUTSIDE_TRANSACTION, maxTimeMS: this.maxTimeMS });
       return stored === null ? undefined : parseTokens(stored);
     } catch (error) {
       // The limit includes the wait for a majority, so a slow replica set needs more time for the next attempt.
@@ -159,14 +136,9 @@ export class MongoFence {
     }
   }
 
-  private update(
-    collection: FenceCollection,
-    key: string,
-    tokens: Tokens,
-    options: Document,
-  ): Promise<Document | null> {
+  private update(key: string, tokens: Tokens, options: Document): Promise<Document | null> {
     const update = { $max: tokens, $set: { writer: this.writer }, $currentDate: { updatedAt: true } };
-    return collection.findOneAndUpdate({ _id: key }, update, { ...options, returnDocument: 'after' });
+    return this.collection.findOneAndUpdate({ _id: key }, update, { ...options, returnDocument: 'after' });
   }
 }
 

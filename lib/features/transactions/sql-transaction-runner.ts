@@ -1,18 +1,17 @@
 import { MemoryBackend } from '../../backends/memory/index.js';
 import type { Lock } from '../../core/api/lock.interface.js';
 import { LockManager } from '../../core/lock-manager.js';
+import { runWithoutDatabase } from '../../core/run-in-transaction.js';
 import { LockNotAcquiredError } from '../../errors/lock-not-acquired.error.js';
-import { BOOLEAN_RULE, isIntegerInRange, type OptionRules } from '../../utils/validate-options.js';
+import { BOOLEAN_RULE, COUNT_RULE, type OptionRules } from '../../utils/validate-options.js';
 import {
   BaseTransactionRunner,
   type LockedCall,
   RUNNER_OPTION_RULES,
-  type TransactionClient,
   type TransactionRunnerOptions,
 } from './base-transaction-runner.js';
 import { getCauseChain, isDatabaseError } from './database-errors.js';
 import { FenceGate } from './fence-gate.js';
-import { parseRows } from './fence-row.js';
 import {
   createMissingTableError,
   SqlFence,
@@ -21,7 +20,7 @@ import {
   type FenceQuery,
 } from './sql-fence.js';
 import { fenceTableSql, type SqlDialect } from './fence.sql.js';
-import type { FenceSteps, TransactionScope } from './transaction-scope.js';
+import type { TransactionHostLike } from './transaction-host.interface.js';
 
 /** The options of fenced transactions in an SQL database. */
 export interface SqlTransactionOptions extends FenceOptions, TransactionRunnerOptions {
@@ -31,11 +30,11 @@ export interface SqlTransactionOptions extends FenceOptions, TransactionRunnerOp
    */
   readonly createTable?: boolean | undefined;
   /**
-   * How many connections the pool of the client has at most. It does not configure the pool: `withoutTransaction` needs
-   * it to keep a connection free. Default: read from the client. Where that is not possible, as with Kysely and
-   * `FencedTransactions`, a query in `withoutTransaction` fails, and its error asks for this option.
+   * How many times a transaction is retried under the same lock if the database reports a serialization failure or a
+   * deadlock. Each retry calls the locked method again, so the method must not have side effects outside the database.
+   * Default: 0.
    */
-  readonly poolSize?: number | undefined;
+  readonly retries?: number | undefined;
 }
 
 /** @internal */
@@ -43,49 +42,52 @@ export const SQL_OPTION_RULES: OptionRules<SqlTransactionOptions> = {
   ...FENCE_OPTION_RULES,
   ...RUNNER_OPTION_RULES,
   createTable: BOOLEAN_RULE,
-  poolSize: ['a whole number from 1', (value) => isIntegerInRange(value, 1)],
+  retries: COUNT_RULE,
 };
 
-/** @internal */
-export interface SqlClient<Handle> extends TransactionClient<Handle> {
+/**
+ * How the transaction of one call is opened and fenced.
+ *
+ * @internal
+ */
+export interface SqlTransactionPlan {
   readonly dialect: SqlDialect;
-  /** Runs a statement through the ORM's object for a transaction, or through the plain client without one. */
-  readonly query: (sql: string, values: string[], handle?: Handle) => PromiseLike<unknown>;
+  readonly table: string | undefined;
+  /** The options of the call, in the form that the ORM takes. */
+  readonly libraryOptions: object;
+  /** Runs a statement in the transaction of the calling code, or outside a transaction if none is open. */
+  readonly query: FenceQuery;
+  /** Fails if the ORM tells that `query` would not use a transaction. */
+  assertInTransaction?(): Promise<void>;
 }
 
 /** How long an SQLite transaction waits for earlier transactions. The value equals the default of `waitMs`. */
 const SQLITE_WAIT_MS = 20_000;
 
-/** The statements that show whether two statements use the same connection. SQLite has only one. */
-const CONNECTION_ID_SQL: Partial<Record<SqlDialect, string>> = {
-  postgres: 'SELECT CAST(pg_backend_pid() AS text) AS id',
-  mysql: 'SELECT CAST(CONNECTION_ID() AS CHAR) AS id',
-};
-
 /**
- * Fences the transactions of an SQL database. The statements of the fence go through the plain client, like those of
- * the locked code, so each transaction proves that such statements join it.
+ * Fences the transactions of an SQL database.
  *
  * @internal
  */
-export class SqlTransactionRunner<Handle> extends BaseTransactionRunner<Handle> {
+export class SqlTransactionRunner extends BaseTransactionRunner {
   /** Provides the lock that serializes SQLite transactions within this process, on a private `MemoryBackend`. */
   private readonly sqliteLocks = new LockManager({ backend: new MemoryBackend(), name: 'sqlite' });
   private readonly gate = new FenceGate();
-  private readonly fenceOptions: FenceOptions;
-  private isConnectionVerified = false;
 
+  /** @param createPlan Returns undefined if the ORM is the mock of a test. */
   constructor(
-    protected override readonly client: SqlClient<Handle>,
-    private readonly options: Omit<SqlTransactionOptions, 'dialect'>,
+    host: TransactionHostLike,
+    private readonly options: SqlTransactionOptions,
+    private readonly createPlan: (call: LockedCall<unknown>) => SqlTransactionPlan | undefined,
   ) {
-    super(client, options);
-    this.fenceOptions = { dialect: client.dialect, table: options.table };
+    super(host, options);
   }
 
-  protected runInNewTransaction<T>(call: LockedCall<T>): Promise<T> {
-    const run = (): Promise<T> => this.runFenced(call);
-    return this.client.dialect === 'sqlite' ? this.runSerialized(call.lock, run) : run();
+  protected async runFenced<T>(call: LockedCall<T>): Promise<T> {
+    const plan = this.createPlan(call);
+    if (plan === undefined) return runWithoutDatabase(call.lock, call.body);
+    const run = (): Promise<T> => this.runWithRetries(call, plan);
+    return plan.dialect === 'sqlite' ? this.runSerialized(call.lock, run) : run();
   }
 
   /**
@@ -111,79 +113,62 @@ export class SqlTransactionRunner<Handle> extends BaseTransactionRunner<Handle> 
     }
   }
 
-  private async runFenced<T>(call: LockedCall<T>): Promise<T> {
+  private async runWithRetries<T>(call: LockedCall<T>, plan: SqlTransactionPlan): Promise<T> {
     const { lock } = call;
-    const fence = new SqlFence(
-      lock,
-      this.query,
-      this.fenceOptions,
-      'Set createTable: true in the adapter or in FencedTransactions',
-    );
-    await this.retryIfTableMissing(fence, () => fence.raiseShared(() => this.gate.enter(lock)));
-    return this.retryOnConflict(
-      () => this.retryIfTableMissing(fence, () => this.runAttempt(call, fence)),
-      (error) => isDatabaseError(error, 'conflict'),
-    );
+    const fence = new SqlFence(lock, plan.query, plan, 'Set createTable: true in the option transactions');
+    await this.retryIfTableMissing(plan, fence, () => fence.raiseShared(() => this.gate.enter(lock)));
+    for (let retriesLeft = this.options.retries ?? 0; ; retriesLeft -= 1) {
+      try {
+        return await this.retryIfTableMissing(plan, fence, () => this.runAttempt(call, plan, fence));
+      } catch (error) {
+        if (retriesLeft <= 0 || !isDatabaseError(error, 'conflict')) throw error;
+      }
+    }
   }
 
-  private async runAttempt<T>(call: LockedCall<T>, fence: SqlFence): Promise<T> {
+  private async runAttempt<T>(call: LockedCall<T>, plan: SqlTransactionPlan, fence: SqlFence): Promise<T> {
     const leaveGate = fence.hasExclusiveKeys ? await this.gate.enter(call.lock) : undefined;
-    const steps: FenceSteps<Handle> = {
-      enter: async (scope) => {
-        await fence.raiseExclusive().finally(leaveGate);
-        await this.verifyConnection(scope);
-      },
-      check: () => fence.checkAll(),
+    const enter = async (): Promise<void> => {
+      await plan.assertInTransaction?.();
+      await fence.raiseExclusive().finally(leaveGate);
     };
-    return this.runInTransaction(call, steps).finally(leaveGate);
-  }
-
-  /** Runs a statement of the fence through the plain client. */
-  private readonly query: FenceQuery = async (sql, values) => {
-    const { scope } = this.client.router;
-    const send = (): PromiseLike<unknown> => this.client.query(sql, values);
-    return scope === undefined ? send() : this.assertJoins(scope, send);
-  };
-
-  /** Checks once that the installed version of the ORM sends a joined statement over the transaction's connection. */
-  private async verifyConnection(scope: TransactionScope<Handle>): Promise<void> {
-    const { dialect, isHooked, query } = this.client;
-    const sql = CONNECTION_ID_SQL[dialect];
-    if (this.isConnectionVerified || !isHooked || sql === undefined) return;
-    const joined = await this.query(sql, []);
-    const own = await scope.send((handle) => query(sql, [], handle));
-    if (parseRows(joined).join() !== parseRows(own).join()) throw this.createNotJoinedError();
-    this.isConnectionVerified = true;
+    try {
+      return await this.runInTransaction(call, plan.libraryOptions, { enter, check: () => fence.checkAll() });
+    } finally {
+      leaveGate?.();
+    }
   }
 
   /**
    * Runs `attempt`. If the fence finds no table and the `createTable` option is set, this method creates the table and
    * runs `attempt` again. That is safe, because the fence fails before the body runs.
    */
-  private async retryIfTableMissing<T>(fence: SqlFence, attempt: () => Promise<T>): Promise<T> {
+  private async retryIfTableMissing<T>(
+    plan: SqlTransactionPlan,
+    fence: SqlFence,
+    attempt: () => Promise<T>,
+  ): Promise<T> {
     try {
       return await attempt();
     } catch (error) {
       const isMissing = getCauseChain(error).some((cause) => cause === fence.missingTableError);
       if (!this.options.createTable || !isMissing) throw error;
     }
-    await this.createTable();
+    await this.createTable(plan);
     return attempt();
   }
 
   /** Creates the table inside a transaction, because opening one may select the database or the schema. */
-  private async createTable(): Promise<void> {
-    const { router, transactionManager, query, dialect } = this.client;
-    const sql = fenceTableSql(dialect, this.options.table);
-    const create = async (): Promise<unknown> => transactionManager.run(async () => query(sql, [], router.handle));
+  private async createTable(plan: SqlTransactionPlan): Promise<void> {
+    const sql = fenceTableSql(plan.dialect, plan.table);
+    const create = async (): Promise<unknown> => this.host.withTransaction({}, () => plan.query(sql, []));
     try {
       // If several processes create the table at the same time, PostgreSQL rejects all statements but one. The table
       // exists by then, so a second try succeeds.
       await create().catch(create);
     } catch (error) {
       if (!isDatabaseError(error, 'denied')) throw error;
-      const advice = 'Grant the user of the database permission to create tables';
-      throw createMissingTableError(this.fenceOptions, error, advice);
+      throw createMissingTableError(plan, error, 'Grant the user of the database permission to create tables');
     }
   }
 }

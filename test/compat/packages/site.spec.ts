@@ -167,7 +167,7 @@ describe('the site of the documentation', () => {
       ['run migrations', '/recipes/run-migrations.html'],
       ['fencing token', '/failures.html'],
       ['typeorm', '/transactions.html'],
-      ['prisma', '/orms/prisma.html'],
+      ['prisma', '/transactions.html'],
       ['tryLock', '/locking.html'],
       ['unlock', '/locking.html'],
       ['mutex', '/locking.html'],

@@ -1,12 +1,9 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
-import { readFileSync } from 'node:fs';
-import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { describe, expect, it } from '@jest/globals';
 import { Injectable, Module } from '@nestjs/common';
 import { Locked, LockModule } from 'nestjs-locked';
 import { withApplication } from '../../support/repository/documentation.js';
-import { ROOT } from '../../support/repository/source.js';
 
 const transaction = new AsyncLocalStorage<(() => void)[]>();
 
@@ -62,7 +59,7 @@ class AccountsService {
 @Module({ imports: [LockModule.forRoot({ drainMs: 20 })], providers: [AccountTable, AccountsService] })
 class AppModule {}
 
-// test/compat/packages/orms/adapters.spec.ts runs the applications of these pages.
+// test/compat/packages/orms/transactions.spec.ts runs the applications of these pages.
 describe('the pages about transactions', () => {
   it('lose no deposit with @Locked above @Transactional, but some in reverse order', async () => {
     await withApplication(AppModule, async (app) => {
@@ -72,10 +69,5 @@ describe('the pages about transactions', () => {
       expect(await app.get(AccountTable).balanceOf('ann')).toBe(100);
       expect(await app.get(AccountTable).balanceOf('ben')).toBeLessThan(100);
     });
-  });
-
-  it('show the Prisma schema from which the tested client is generated', () => {
-    const schema = readFileSync(join(ROOT, 'docs/snippets/orms/prisma/schema.prisma'), 'utf8');
-    expect(readFileSync(join(ROOT, 'docs/orms/prisma.md'), 'utf8')).toContain(schema);
   });
 });

@@ -1,4 +1,5 @@
-// Runs the TypeORM services, the migration and the module of docs/transactions.md.
+// Runs the TypeORM services, the migration and the module of docs/transactions.md and docs/transactional-decorators.md.
+import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from '@jest/globals';
 import { Module } from '@nestjs/common';
 import { LockModule } from 'nestjs-locked';
@@ -6,12 +7,12 @@ import { RedisBackend } from 'nestjs-locked/redis';
 import { DataSource } from 'typeorm';
 import { CreateFences1798761600000 } from '../../../docs/snippets/fence/create-fences.migration.js';
 import { Wallet } from '../../../docs/snippets/fence/wallet.entity.js';
-import { WalletsService as FencedWalletsService } from '../../../docs/snippets/fence/wallets.service.js';
-import { AppModule } from '../../../docs/snippets/orms/typeorm/app.module.js';
-import { WalletsService } from '../../../docs/snippets/orms/typeorm/wallets.service.js';
+import { WalletsService } from '../../../docs/snippets/fence/wallets.service.js';
+import { TestProcess } from '../../support/processes/test-process.js';
 import { withApplication } from '../../support/repository/documentation.js';
 import { type PostgresServer, startPostgres } from '../../support/servers/postgres-server.js';
 import { type RedisServer, startRedisServer } from '../../support/servers/redis-server.js';
+import { until } from '../../support/time/until.js';
 
 let postgres: PostgresServer;
 let redis: RedisServer;
@@ -19,8 +20,6 @@ let redis: RedisServer;
 beforeAll(async () => {
   postgres = await startPostgres();
   redis = await startRedisServer();
-  process.env['DATABASE_URL'] = postgres.url;
-  process.env['REDIS_URL'] = redis.url;
 });
 
 afterAll(async () => {
@@ -36,12 +35,12 @@ it('loses no deposit with fence(), after the migration', async () => {
 
   @Module({
     imports: [LockModule.forRoot({ backend: new RedisBackend({ url: redis.url }) })],
-    providers: [FencedWalletsService, { provide: DataSource, useValue: dataSource }],
+    providers: [WalletsService, { provide: DataSource, useValue: dataSource }],
   })
   class FencedModule {}
 
   await withApplication(FencedModule, async (app) => {
-    const wallets = app.get(FencedWalletsService);
+    const wallets = app.get(WalletsService);
     await expect(wallets.deposit(1, 1)).rejects.toThrow('does not exist');
     await dataSource.runMigrations();
     expect((await Promise.all([wallets.deposit(1, 1), wallets.deposit(1, 1)])).toSorted()).toEqual([1, 2]);
@@ -49,12 +48,24 @@ it('loses no deposit with fence(), after the migration', async () => {
 });
 
 it('loses no deposit of two applications, and saves the wallet in the transaction of the fence', async () => {
-  await withApplication(AppModule, (app) =>
-    withApplication(AppModule, async (other) => {
-      const deposits = [app, other, app, other, app, other].map((each) => each.get(WalletsService).deposit(1, 1));
-      expect((await Promise.all(deposits)).toSorted((a, b) => a - b)).toEqual([1, 2, 3, 4, 5, 6]);
-    }),
-  );
+  const replicas: TestProcess[] = [];
+  const start = (): Promise<string> => {
+    const env = { DATABASE_URL: postgres.url, REDIS_URL: redis.url };
+    const replica = new TestProcess(join(import.meta.dirname, 'typeorm-example.process.ts'), [], { env });
+    replicas.push(replica);
+    return until('the replica listens', () => replica.lines.find((line) => line.startsWith('http')));
+  };
+  try {
+    // One after another, because each creates the table of wallets.
+    const urls = [await start(), await start()];
+    const request = { method: 'POST', body: new URLSearchParams({ amount: '1' }) };
+    const deposits = [...urls, ...urls, ...urls].map(async (url) =>
+      (await fetch(`${url}/wallets/1/deposits`, request)).text(),
+    );
+    expect((await Promise.all(deposits)).toSorted().join()).toBe('1,2,3,4,5,6');
+  } finally {
+    await Promise.all(replicas.map((replica) => replica.stop()));
+  }
   // `xmin` is the ID of the transaction that has written a row.
   const { rows } = await postgres.admin.query(
     'SELECT balance FROM wallet WHERE xmin::text IN (SELECT xmin::text FROM nestjs_locked_fences)',

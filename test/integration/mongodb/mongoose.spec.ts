@@ -3,19 +3,23 @@ import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it, jest 
 import type { Collection } from 'mongodb';
 import { type Connection, type Model, Mongoose } from 'mongoose';
 import { LockConfigError, LockManager, type RunOptions } from 'nestjs-locked';
+import { MemoryBackend } from 'nestjs-locked/memory';
 import { TestingBackend } from 'nestjs-locked/testing';
-import { currentTransaction, fromMongoose, type MongooseAdapterOptions } from 'nestjs-locked/transactions';
+import { fromTransactionHost, type MongoTransactionOptions } from 'nestjs-locked/transactions';
 import { captureError, CriticalSection } from '../../support/applications/apps.js';
+import { createMongooseHost } from '../../support/applications/create-transaction-host.js';
 import { type MongoDbServer, startMongoDb } from '../../support/servers/mongodb-server.js';
 import { until } from '../../support/time/until.js';
 
 const EXCLUSIVE: RunOptions = { transaction: true };
 const SHARED: RunOptions = { transaction: true, mode: 'shared' };
+const DURABLE = { writeConcern: { w: 'majority' }, readPreference: 'primary' } as const;
 const FENCED = { code: 'LOCK_LOST', reason: 'fenced' };
 
 const mongoose = new Mongoose();
 let server: MongoDbServer;
 let connection: Connection;
+let host: ReturnType<typeof createMongooseHost>;
 let notes: Model<{ text: string }>;
 let fences: Collection<{ _id: string; updatedAt: Date }>;
 let backend: TestingBackend;
@@ -26,7 +30,7 @@ let writesOutsideTransactions: Record<string, unknown>[];
 
 beforeAll(async () => {
   server = await startMongoDb();
-  // The adapter must override these options.
+  // The fence must override these options.
   const url = `${server.url}&w=0&readPreference=secondary`;
   connection = await mongoose.createConnection(url, { monitorCommands: true, autoCreate: false }).asPromise();
   connection.getClient().on('commandFailed', ({ failure }) => {
@@ -37,6 +41,7 @@ beforeAll(async () => {
     const isWrite = ['create', 'insert', 'findAndModify'].includes(commandName);
     if (isWrite && !('autocommit' in command)) writesOutsideTransactions.push(command);
   });
+  host = createMongooseHost(connection);
   notes = connection.model('Note', new mongoose.Schema({ text: { type: String, required: true } }));
   await server.client.db().createCollection('notes');
   fences = server.client.db().collection('nestjs_locked_fences');
@@ -62,16 +67,19 @@ afterEach(async () => {
 });
 
 /** Returns the locks of one more replica. */
-function createLocks(options?: MongooseAdapterOptions, client = connection): LockManager {
+function createLocks(options?: Partial<MongoTransactionOptions>, client = connection): LockManager {
   // With the long lease, a holder does not notice `backend.expire`, like a process that is paused.
-  const transactions = fromMongoose(client, options);
+  const transactions = fromTransactionHost(client === connection ? host : createMongooseHost(client), {
+    database: client,
+    ...options,
+  });
   const manager = new LockManager({ backend, waitMs: 120_000, leaseMs: 600_000, transactions });
   managers.push(manager);
   return manager;
 }
 
 async function write(text: string): Promise<void> {
-  await notes.create({ text });
+  await notes.create([{ text }], { session: host.tx });
 }
 
 async function readCommitted(): Promise<unknown[]> {
@@ -96,8 +104,9 @@ async function createConflictingBody(): Promise<jest.Mock<() => Promise<void>>> 
   const outside = server.client.db().collection('notes');
   await outside.insertOne({ text: 'old' });
   const body = jest.fn(async () => {
+    await notes.findOne().session(host.tx);
     if (body.mock.calls.length === 1) await outside.updateOne({}, { $set: { text: 'outside' } });
-    await notes.updateOne({}, { text: 'inside' });
+    await notes.updateOne({}, { text: 'inside' }).session(host.tx);
   });
   return body;
 }
@@ -114,42 +123,49 @@ function pauseBeforeTransaction(key: string, overtake: () => Promise<unknown>): 
 /** Runs `body` outside the locks and transactions of the calling code. */
 const runDetached = AsyncLocalStorage.snapshot();
 
-describe('retries', () => {
-  it('runs the body once if it has a write conflict, and throws the error of the driver', async () => {
-    const body = await createConflictingBody();
-    await expect(createLocks().run('a', EXCLUSIVE, body)).rejects.toMatchObject({ codeName: 'WriteConflict' });
-    expect(body).toHaveBeenCalledTimes(1);
-    expect(await readCommitted()).toEqual(['outside']);
+describe('the driver', () => {
+  it.each([EXCLUSIVE, SHARED])(
+    'runs the body again after a write conflict, as without the lock, %j',
+    async (options) => {
+      const control = await createConflictingBody();
+      await host.withTransaction(DURABLE, control);
+      await server.client.db().collection('notes').deleteMany();
+      const body = await createConflictingBody();
+      await createLocks().run('a', options, body);
+      expect([control.mock.calls.length, body.mock.calls.length]).toEqual([2, 2]);
+      expect(await readCommitted()).toEqual(['inside']);
+    },
+  );
+
+  it('runs the body again after a transient error of the commit', async () => {
+    let runs = 0;
+    await failNext('commitTransaction', { errorCode: 112 });
+    await createLocks().run('a', EXCLUSIVE, () => write(`run ${++runs}`));
+    expect(await readCommitted()).toEqual(['run 2']);
   });
 
-  it.each([EXCLUSIVE, SHARED])('runs the body again after a write conflict with retries: 1, %j', async (options) => {
+  it('runs the body again if it has caught the error that aborted the transaction', async () => {
     const body = await createConflictingBody();
-    await createLocks({ retries: 1 }).run('a', options, body);
-    expect(body).toHaveBeenCalledTimes(2);
+    await createLocks().run('a', EXCLUSIVE, () => body().catch(() => undefined));
     expect(await readCommitted()).toEqual(['inside']);
   });
 
-  it('runs the body once if the commit fails with a transient error', async () => {
-    const body = jest.fn(() => write('a'));
-    await failNext('commitTransaction', { errorCode: 112 });
-    const call = createLocks().run('a', EXCLUSIVE, body);
-    await expect(call).rejects.toThrow(/Nothing was committed.*retries/);
-    await expect(call).rejects.toMatchObject({ cause: { code: 112 } });
+  it('does not run the body again if a later holder has come between the runs', async () => {
+    const body = jest.fn(async () => {
+      await server.admin.command({ killSessions: [host.tx?.id] });
+      await backend.expire('a');
+      await runDetached(() => createLocks().run('a', EXCLUSIVE, () => write('next')));
+      await write('late');
+    });
+    await expect(createLocks().run('a', EXCLUSIVE, body)).rejects.toMatchObject(FENCED);
     expect(body).toHaveBeenCalledTimes(1);
-    expect(await readCommitted()).toEqual([]);
-  });
-
-  it('runs the body again after a transient error of the commit with retries: 1', async () => {
-    let runs = 0;
-    await failNext('commitTransaction', { errorCode: 112 });
-    await createLocks({ retries: 1 }).run('a', EXCLUSIVE, () => write(`run ${++runs}`));
-    expect(await readCommitted()).toEqual(['run 2']);
+    expect(await readCommitted()).toEqual(['next']);
   });
 
   it('repeats only the commit if its result is unknown', async () => {
     const body = jest.fn(() => write('a'));
     await failNext('commitTransaction', { closeConnection: true });
-    await createLocks({ retries: 1 }).run('a', EXCLUSIVE, body);
+    await createLocks().run('a', EXCLUSIVE, body);
     expect(body).toHaveBeenCalledTimes(1);
     expect(commits).toHaveLength(2);
     expect(await readCommitted()).toEqual(['a']);
@@ -158,23 +174,10 @@ describe('retries', () => {
   it('does not retry other errors, and rolls back', async () => {
     const error = new Error('declined');
     const body = jest.fn(() => write('a').then(() => Promise.reject(error)));
-    await expect(createLocks({ retries: 1 }).run('a', SHARED, body)).rejects.toBe(error);
+    await expect(createLocks().run('a', SHARED, body)).rejects.toBe(error);
     expect(body).toHaveBeenCalledTimes(1);
     expect(await readCommitted()).toEqual([]);
     await untilNoTicketIsLeft();
-  });
-
-  it('reports a transient error if the server drops the transaction after the last statement', async () => {
-    const call = createLocks().run('a', EXCLUSIVE, async () => {
-      await write('a');
-      await server.admin.command({ killSessions: [currentTransaction(connection).id] });
-    });
-    await expect(call).rejects.toMatchObject({
-      name: 'Error',
-      message: expect.stringContaining('Nothing was committed'),
-    });
-    await expect(call).rejects.toMatchObject({ cause: { codeName: 'NoSuchTransaction' } });
-    expect(await readCommitted()).toEqual([]);
   });
 });
 
@@ -259,7 +262,9 @@ describe('the fence', () => {
     const lock = await createLocks().acquire('a', { mode: 'shared' });
     await backend.expire('a');
     await createLocks().run('a', EXCLUSIVE, () => write('next'));
-    await expect(fromMongoose(connection).run(lock, () => write('late'))).rejects.toMatchObject(FENCED);
+    await expect(
+      fromTransactionHost(host, { database: connection }).run(lock, () => write('late')),
+    ).rejects.toMatchObject(FENCED);
     await untilNoTicketIsLeft();
   });
 
@@ -354,54 +359,24 @@ describe('the transaction', () => {
     expect(commits).toHaveLength(1);
     expect(await readCommitted()).toEqual(['inner']);
   });
-
-  it('is available to the driver through currentTransaction', async () => {
-    const call = createLocks().run('a', EXCLUSIVE, async () => {
-      await connection.collection('notes').insertOne({ text: 'a' }, { session: currentTransaction(connection) });
-      throw new Error('declined');
-    });
-    await expect(call).rejects.toThrow('declined');
-    expect(await readCommitted()).toEqual([]);
-  });
-
-  it('fails if the body has caught the error that aborted it', async () => {
-    const body = await createConflictingBody();
-    const call = createLocks().run('a', EXCLUSIVE, () => body().catch(() => undefined));
-    await expect(call).rejects.toThrow(/Nothing was committed.*let the error pass/);
-  });
-
-  it('fails if the body has ended it', async () => {
-    const call = createLocks().run('a', EXCLUSIVE, () => currentTransaction(connection).abortTransaction());
-    await expect(call).rejects.toThrow(/cannot be committed or rolled back by the locked code/);
-  });
-
-  it("refuses a lock inside the application's own transactions, and not after them", async () => {
-    const locks = createLocks();
-    const lock = (): Promise<void> => locks.run('a', async () => undefined);
-    const options = { writeConcern: { w: 1 } };
-    await expect(connection.transaction(lock, options)).rejects.toThrow(/inside an open transaction/);
-    const session = await connection.startSession();
-    await expect(session.withTransaction(lock, options)).rejects.toThrow(/inside an open transaction/);
-    const lockLater = await session.withTransaction(async () => AsyncLocalStorage.bind(lock), options);
-    await lockLater();
-    await session.endSession();
-  });
 });
 
 describe('configuration errors', () => {
-  it('refuses what is not a connection, and unknown options', () => {
-    expect(() => fromMongoose(mongoose as never)).toThrow(LockConfigError);
-    expect(() => fromMongoose(connection, { table: 'a' } as never)).toThrow(/unknown option "table"/);
+  it('refuses a missing database at once, and the options of SQL', () => {
+    expect(() => fromTransactionHost(host)).toThrow('write fromTransactionHost(txHost, { database })');
+    expect(() => fromTransactionHost(host, { database: connection, retries: 1 })).toThrow(/unknown option "retries"/);
+  });
+
+  it('refuses what is no database, unless the lock is that of a test double', async () => {
+    const transactions = fromTransactionHost(host, { database: connection.getClient() as never });
+    const call = new LockManager({ backend: new MemoryBackend(), transactions }).run('a', EXCLUSIVE, () => write('a'));
+    await expect(call).rejects.toThrow(LockConfigError);
+    expect(await new LockManager({ backend, transactions }).run('a', EXCLUSIVE, () => 'ran')).toBe('ran');
   });
 
   it('refuses a host that opens no transaction', async () => {
-    const host = {
-      isTransactionActive: () => false,
-      withTransaction: (run: () => never) => run(),
-      withoutTransaction: (run: () => never) => run(),
-    };
-    const call = createLocks({ host: host as never }).run('a', EXCLUSIVE, () => write('a'));
-    await expect(call).rejects.toThrow(/its client is not in one/);
+    jest.spyOn(connection, 'transaction').mockImplementationOnce(async (body) => body(await connection.startSession()));
+    await expect(createLocks().run('a', EXCLUSIVE, () => write('a'))).rejects.toThrow(/has opened no transaction/);
   });
 
   it('names the rights that the user lacks, and tries again at the next call', async () => {

@@ -2,7 +2,7 @@ import { beforeEach, describe, expect, it } from '@jest/globals';
 import { type INestApplication, Injectable, type Type } from '@nestjs/common';
 import { Locked, LockService } from 'nestjs-locked';
 import { PostgresBackend } from 'nestjs-locked/postgres';
-import { fromTypeOrm } from 'nestjs-locked/transactions';
+import { fence, fenceTableSql } from 'nestjs-locked/transactions';
 import { DataSource, type EntityManager } from 'typeorm';
 import { Wallet } from '../../../docs/snippets/migration/advisory-locks/wallet.entity.js';
 import { WalletsService as During } from '../../../docs/snippets/migration/advisory-locks/wallets.service.js';
@@ -26,7 +26,7 @@ class Before {
   }
 }
 
-/** The code of the first deploy for a lock of the session, which has no `transaction: true`. */
+/** The code of the first deploy for a lock of the session. */
 @Injectable()
 class DuringWithSessionLock {
   constructor(private readonly dataSource: DataSource) {}
@@ -42,9 +42,12 @@ class DuringWithSessionLock {
 class After {
   constructor(private readonly dataSource: DataSource) {}
 
-  @Locked((id: number) => `wallet:${id}`, { transaction: true })
+  @Locked((id: number) => `wallet:${id}`)
   async deposit(id: number, amount: number): Promise<void> {
-    await this.dataSource.transaction((manager) => addToBalance(manager, id, amount));
+    await this.dataSource.transaction(async (manager) => {
+      await fence(manager);
+      await addToBalance(manager, id, amount);
+    });
   }
 }
 
@@ -56,6 +59,7 @@ describe('"From advisory locks" of docs/migration/README.md', () => {
       DROP TABLE IF EXISTS wallet;
       CREATE TABLE wallet (id int PRIMARY KEY, balance int NOT NULL);
       INSERT INTO wallet VALUES (1, 100)`);
+    await server.admin.query(fenceTableSql('postgres'));
   });
 
   it.each([
@@ -73,19 +77,6 @@ describe('"From advisory locks" of docs/migration/README.md', () => {
 
   it('loses a deposit without the first deploy', async () => {
     expect([105, 110]).toContain(await overlapDeposits(Before, After));
-  });
-
-  it.each([
-    ['keeps a lock of the transaction until', false, (db: DataSource) => new Before(db).deposit(1, 10)],
-    ['frees a lock of the session before', true, (db: DataSource) => depositWithSessionLock(db, 1, 10)],
-  ])('transaction: true %s the commit', async (_, isFree, deposit) => {
-    await withReplica(After, async (app) => {
-      const seenByOldReplica = await app.get(LockService).run('wallet:1', { transaction: true }, async () => {
-        await deposit(app.get(DataSource));
-        return server.admin.query('SELECT pg_try_advisory_xact_lock(1) AS "isFree", balance FROM wallet');
-      });
-      expect(seenByOldReplica.rows).toEqual([{ isFree, balance: 100 }]);
-    });
   });
 });
 
@@ -136,7 +127,6 @@ async function withReplica(service: Type<Wallets>, use: (app: INestApplication) 
     { providers: [service, { provide: DataSource, useValue: dataSource }] },
     {
       backend: new PostgresBackend({ url: server.url, createTable: true, commandTimeoutMs: 60_000 }),
-      transactions: fromTypeOrm(dataSource, { createTable: true }),
       leaseMs: 120_000,
       waitMs: 120_000,
     },

@@ -1,20 +1,39 @@
 import { afterAll, afterEach, beforeAll, expect, it, jest } from '@jest/globals';
+import { Injectable } from '@nestjs/common';
 import { Test, type TestingModule } from '@nestjs/testing';
+import { TypeOrmModule } from '@nestjs/typeorm';
+import { Locked, LockModule } from 'nestjs-locked';
 import { DataSource } from 'typeorm';
-import { AppModule } from '../../../docs/snippets/orms/typeorm/app.module.js';
-import { WalletsService } from '../../../docs/snippets/orms/typeorm/wallets.service.js';
+import { Wallet } from '../../../docs/snippets/orms/typeorm/wallet.entity.js';
 import { withoutLocks } from '../../../docs/snippets/rolled-back-tests/without-locks.js';
 import { type PostgresServer, startPostgres } from '../../support/servers/postgres-server.js';
 
-// The recipe of docs/testing.md, with the application of docs/transactions.md.
+// The recipe of docs/testing.md.
+
+@Injectable()
+class WalletsService {
+  constructor(private readonly dataSource: DataSource) {}
+
+  @Locked((id: number) => `wallet:${id}`, { transaction: true })
+  async deposit(id: number, amount: number): Promise<number> {
+    const { manager } = this.dataSource;
+    const balance = ((await manager.findOneBy(Wallet, { id }))?.balance ?? 0) + amount;
+    await manager.save(Wallet, { id, balance });
+    return balance;
+  }
+}
 
 let postgres: PostgresServer;
 let moduleRef: TestingModule;
 
 beforeAll(async () => {
   postgres = await startPostgres();
-  jest.replaceProperty(process, 'env', { ...process.env, DATABASE_URL: postgres.url });
-  moduleRef = await withoutLocks(Test.createTestingModule({ imports: [AppModule] })).compile();
+  const imports = [
+    TypeOrmModule.forRoot({ type: 'postgres', url: postgres.url, entities: [Wallet], synchronize: true }),
+    LockModule.forRootAsync({ useFactory: () => Promise.reject(new Error('The recipe replaces these options')) }),
+  ];
+  moduleRef = await withoutLocks(Test.createTestingModule({ imports, providers: [WalletsService] })).compile();
+  await moduleRef.init();
 });
 afterEach(() => void jest.useRealTimers());
 afterAll(async () => {

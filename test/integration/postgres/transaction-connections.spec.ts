@@ -1,10 +1,9 @@
 import { afterAll, beforeAll, describe, expect, it, jest } from '@jest/globals';
 import { Logger } from '@nestjs/common';
 import { ConfigService } from '@nestjs/config';
-import { drizzle } from 'drizzle-orm/node-postgres';
 import { type LockService, LockManager } from 'nestjs-locked';
-import { fenceTableSql, fromDrizzle } from 'nestjs-locked/transactions';
-import { Client, type Pool } from 'pg';
+import { fenceTableSql } from 'nestjs-locked/transactions';
+import type { Pool } from 'pg';
 import { DatabaseService } from '../../../docs/snippets/transactions/database.service.js';
 import { WalletsService } from '../../../docs/snippets/transactions/wallets.service.js';
 import { MemoryBackend } from '../../../lib/backends/memory/index.js';
@@ -41,15 +40,5 @@ describe('a fenced transaction on PostgreSQL', () => {
     expect((await postgres.admin.query('SELECT balance FROM wallet')).rows).toEqual([{ balance: 10 }]);
     // The connection is reset instead of closed if the server has not read all that the client has sent.
     expect(reported).toHaveBeenCalledWith(expect.stringMatching(/Connection terminated unexpectedly|ECONNRESET/));
-  });
-
-  it('of Drizzle runs no method if the database has a single connection instead of a pool', async () => {
-    const client = new Client(postgres.url);
-    await client.connect();
-    const single = new LockManager({ backend: new MemoryBackend(), transactions: fromDrizzle(drizzle({ client })) });
-    const body = jest.fn();
-    const call = single.run('single', { transaction: true }, body).finally(() => client.end());
-    await expect(call).rejects.toThrow('fromDrizzle() needs a database with a pool');
-    expect(body).not.toHaveBeenCalled();
   });
 });

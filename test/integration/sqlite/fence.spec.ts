@@ -1,13 +1,13 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
-import { DataSource, EntitySchema } from 'typeorm';
-import { addTransactionalDataSource, initializeTransactionalContext, runInTransaction } from 'typeorm-transactional';
+import { afterEach, beforeEach, expect, it, jest } from '@jest/globals';
+import { DataSource } from 'typeorm';
 import { LockManager, type RunOptions } from 'nestjs-locked';
-import { afterCommit, fence, FencedTransactions, fromTypeOrm, withoutTransaction } from 'nestjs-locked/transactions';
+import { fence, FencedTransactions, fromTransactionHost } from 'nestjs-locked/transactions';
 import { MemoryBackend } from '../../../lib/backends/memory/index.js';
 import { loadSqlite, type SqliteDatabase } from '../../../lib/backends/sqlite/sqlite.driver.js';
 import { BrokenBackend } from '../../../demo/break-the-lock/broken.backend.js';
+import { createTypeOrmHost } from '../../support/applications/create-transaction-host.js';
 import { describeWithSqlite } from '../../support/backends/sqlite-node.js';
 
 const TABLE = 'nestjs_locked_fences';
@@ -143,18 +143,16 @@ describeWithSqlite(import.meta.filename, 'a fenced transaction in SQLite', () =>
   });
 
   it('takes turns with others of TypeORM, which has one connection for all of them', async () => {
-    initializeTransactionalContext();
-    const typeOrm = addTransactionalDataSource(
-      new DataSource({ type: 'better-sqlite3', database: ':memory:', driver: await driverOfTypeOrm() }),
-    );
+    const typeOrm = new DataSource({ type: 'better-sqlite3', database: ':memory:', driver: await driverOfTypeOrm() });
     await typeOrm.initialize();
     await typeOrm.query('CREATE TABLE note (text)');
-    const transactions = fromTypeOrm(typeOrm, { runInTransaction, createTable: true });
+    const host = createTypeOrmHost(typeOrm);
+    const transactions = fromTransactionHost(host, { createTable: true });
     const locks = new LockManager({ backend: new MemoryBackend(), transactions });
     const failed = new Error('of the method');
     const calls = Array.from({ length: 8 }, (_, n) =>
       locks.run(`key ${n}`, n % 4 < 2 ? inTransaction : shared, async () => {
-        await typeOrm.query('INSERT INTO note VALUES (?)', [n]);
+        await host.tx.query('INSERT INTO note VALUES (?)', [n]);
         await sleep(5);
         if (n % 2 === 0) throw failed;
         return n;
@@ -166,65 +164,6 @@ describeWithSqlite(import.meta.filename, 'a fenced transaction in SQLite', () =>
     );
     expect(await typeOrm.query('SELECT text FROM note')).toEqual([1, 3, 5, 7].map((text) => ({ text })));
     await typeOrm.destroy();
-  });
-
-  describe('of TypeORM without typeorm-transactional', () => {
-    const Note = new EntitySchema<{ text: string }>({
-      name: 'note',
-      columns: { text: { type: 'text', primary: true } },
-    });
-    const failure = new Error('of the method');
-    let typeOrm: DataSource;
-    let locks: LockManager;
-    beforeEach(async () => {
-      const options = { database: ':memory:', driver: await driverOfTypeOrm(), entities: [Note], synchronize: true };
-      typeOrm = await new DataSource({ type: 'better-sqlite3', ...options }).initialize();
-      const transactions = fromTypeOrm(typeOrm, { createTable: true });
-      locks = new LockManager({ backend: new MemoryBackend(), transactions });
-    });
-    afterEach(() => typeOrm.destroy());
-
-    const run = (body: () => Promise<unknown>): Promise<unknown> => locks.run('a', inTransaction, body);
-    const save = (text: string): Promise<unknown> => typeOrm.getRepository(Note).save({ text });
-    const saveAndFail = (text: string): Promise<never> => save(text).then(() => Promise.reject(failure));
-    const readTexts = async (): Promise<string[]> =>
-      (await typeOrm.getRepository(Note).find()).map(({ text }) => text).toSorted();
-
-    it('is joined by repositories, and leaves the connection usable', async () => {
-      await run(() => save('committed'));
-      await expect(run(() => saveAndFail('rolled back'))).rejects.toBe(failure);
-      await save('outside');
-      await expect(typeOrm.transaction(() => saveAndFail('own'))).rejects.toBe(failure);
-      expect(await readTexts()).toEqual(['committed', 'outside']);
-    });
-
-    it('makes a savepoint of an inner transaction', async () => {
-      await run(async () => {
-        await typeOrm.transaction(() => save('inner'));
-        await expect(typeOrm.transaction(() => saveAndFail('undone alone'))).rejects.toBe(failure);
-        await save('outer');
-      });
-      const failing = run(() => typeOrm.transaction(() => save('undone too')).then(() => Promise.reject(failure)));
-      await expect(failing).rejects.toBe(failure);
-      expect(await readTexts()).toEqual(['inner', 'outer']);
-    });
-
-    it('refuses withoutTransaction, because it has the only connection', async () => {
-      const call = run(() => withoutTransaction(() => save('outside')));
-      await expect(call).rejects.toThrow(/only one connection.*Use afterCommit\(\)/);
-      expect(await readTexts()).toEqual([]);
-    });
-
-    it('runs the callbacks of afterCommit, which may start the next transaction', async () => {
-      let seen: string[] = [];
-      await run(async () => {
-        afterCommit(async () => (seen = await readTexts()));
-        afterCommit(() => run(() => save('second')));
-        await save('first');
-      });
-      expect(seen).toEqual(['first']);
-      expect(await readTexts()).toEqual(['first', 'second']);
-    });
   });
 });
 

@@ -4,7 +4,8 @@ import { afterAll, beforeAll, expect, it } from '@jest/globals';
 import { Mongoose } from 'mongoose';
 import { MemoryBackend } from 'nestjs-locked/memory';
 import { MongoBackend } from 'nestjs-locked/mongodb';
-import { fromMongoose } from 'nestjs-locked/transactions';
+import { fromTransactionHost } from 'nestjs-locked/transactions';
+import { createMongooseHost } from '../../support/applications/create-transaction-host.js';
 import { closeAfterTest } from '../../support/backends/store-setup.js';
 import { type MongoDbServer, startMongoDb } from '../../support/servers/mongodb-server.js';
 import { formatQueue, testCasFormats, THIS_TIME, ZERO_AGE } from './cas-formats.js';
@@ -70,7 +71,8 @@ it('takes a key whose document is a placeholder with a negative version', async 
 it('writes a fencing token, deletes the tickets of earlier shared holders, and obeys a larger token', async () => {
   const mongoose = new Mongoose();
   const connection = closeAfterTest(await mongoose.createConnection(server.url).asPromise());
-  const locks = openLocks(new MemoryBackend(), { transactions: fromMongoose(connection) });
+  const transactions = fromTransactionHost(createMongooseHost(connection), { database: connection });
+  const locks = openLocks(new MemoryBackend(), { transactions });
   const runFenced = () => locks.run('order:1', { transaction: true }, (lock) => lock.fencingToken);
   const fences = getCollection('nestjs_locked_fences');
   await fences.insertOne({ _id: { key: 'order:1', token: 1n, writer: 'other' } });

@@ -2,9 +2,10 @@ import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { LockManager } from 'nestjs-locked';
 import { MysqlBackend, mysqlTableSql } from 'nestjs-locked/mysql';
 import { PostgresBackend } from 'nestjs-locked/postgres';
-import { fenceTableSql, fromTypeOrm } from 'nestjs-locked/transactions';
+import { fenceTableSql, fromTransactionHost } from 'nestjs-locked/transactions';
 import { DataSource } from 'typeorm';
 import { Deferred } from '../../../lib/features/transactions/deferred.js';
+import { createTypeOrmHost } from '../../support/applications/create-transaction-host.js';
 import { readDocumentedSql } from '../../support/repository/documented-sql.js';
 import { startMariaDb } from '../../support/servers/mariadb-server.js';
 import { startMySql } from '../../support/servers/mysql-server.js';
@@ -21,6 +22,7 @@ describe.each([
 ] as const)('on $name, beside an open transaction and running calls,', ({ dialect, start }) => {
   let server: Awaited<ReturnType<typeof start>>;
   let application: DataSource;
+  let host: ReturnType<typeof createTypeOrmHost>;
   let operator: DataSource;
   let locks: LockManager;
 
@@ -36,7 +38,8 @@ describe.each([
     }).initialize();
     await operator.query('CREATE TABLE wallet (id int PRIMARY KEY); CREATE ROLE app');
     const backend = new (dialect === 'mysql' ? MysqlBackend : PostgresBackend)({ url, createTable: true });
-    const transactions = fromTypeOrm(application, { createTable: true });
+    host = createTypeOrmHost(application);
+    const transactions = fromTransactionHost(host, { createTable: true });
     locks = new LockManager({ backend, transactions, leaseMs: 600_000, waitMs: 600_000, drainMs: 0 });
   });
   afterAll(async () => {
@@ -45,7 +48,7 @@ describe.each([
   });
 
   const call = (key: string, next?: () => Promise<void>): Promise<unknown> =>
-    locks.run(key, { transaction: true }, () => application.query('SELECT * FROM wallet').then(next));
+    locks.run(key, { transaction: true }, () => host.tx.query('SELECT * FROM wallet').then(next));
 
   /** Runs a statement while a transaction is open, which ends only after the statement and the other calls. */
   async function runBesideCalls(sql: string): Promise<void> {

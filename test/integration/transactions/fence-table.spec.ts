@@ -2,13 +2,7 @@ import { AsyncLocalStorage } from 'node:async_hooks';
 import { afterEach, beforeEach, expect, it } from '@jest/globals';
 import { type LockBackend } from 'nestjs-locked/backend';
 import { LockConfigError, LockManager, type RunOptions } from 'nestjs-locked';
-import {
-  fence,
-  FencedTransactions,
-  type FencedTransactionsOptions,
-  fenceTableSql,
-  withoutTransaction,
-} from 'nestjs-locked/transactions';
+import { fence, FencedTransactions, type FencedTransactionsOptions, fenceTableSql } from 'nestjs-locked/transactions';
 import { BrokenBackend } from '../../../demo/break-the-lock/broken.backend.js';
 import { type Database } from '../../../demo/break-the-lock/database.js';
 import { openDatabase } from '../../../demo/break-the-lock/open-database.js';
@@ -123,16 +117,6 @@ describeDatabases('the table of fencing tokens', (current, url) => {
     expect(await readRows()).toEqual(['new exclusive', 'new shared', ...used]);
     for (const key of ['old', 'used']) expect(await use(key)).toBe('done');
     expect(await readRows()).toHaveLength(6);
-  });
-
-  it('can be read in withoutTransaction only if poolSize leaves a connection for that', async () => {
-    const read = (poolSize?: number): Promise<unknown> =>
-      replica(current(), { poolSize }).run('wallet', { transaction: true }, () =>
-        withoutTransaction(() => current().query(`SELECT * FROM ${TABLE}`)),
-      );
-    await expect(read()).rejects.toThrow('Set the option poolSize');
-    await expect(read(1)).rejects.toThrow('have taken the whole pool');
-    expect(await read(2)).toEqual([]);
   });
 
   it('is created if the client wraps the error of the database, as Sequelize does', async () => {

@@ -3,7 +3,6 @@ import 'reflect-metadata';
 import { EventEmitter, once } from 'node:events';
 import { type DynamicModule, Injectable, Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
-import { EventEmitterModule } from '@nestjs/event-emitter';
 import { isLockError } from 'nestjs-locked';
 import { openBackend } from '../../support/backends/backend-address.js';
 import type { DatabaseKind } from './transfers/databases.js';
@@ -59,7 +58,7 @@ function getOutcome(error: unknown): Outcome {
 }
 
 @Module({
-  imports: [EventEmitterModule.forRoot(), await createBankModule()],
+  imports: [await createBankModule()],
   providers: [TransfersService, { provide: FraudService, useClass: ParentFraudService }],
 })
 class AppModule {}

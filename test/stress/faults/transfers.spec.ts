@@ -143,23 +143,9 @@ async function injectFaults(bank: Bank): Promise<void> {
 /** Returns the sum of all balances, and the accounts and transfers whose stored data is wrong. */
 async function inspectBooks(bank: Bank, database: BankDatabase): Promise<Record<string, unknown>> {
   const succeeded = bank.getCalls('succeeded');
-  // A listener runs after its call has ended, so a kill may prevent its write.
-  const findUnaudited = async (): Promise<Call[]> => {
-    const audited = new Set((await database.read('audits')).map(({ transfer }) => transfer));
-    return succeeded.filter(({ transfer, replica }) => replica.isAlive && !audited.has(transfer.id));
-  };
-  await until('the listeners have ended', async () => (await findUnaudited()).length === 0, 30_000).catch(
-    () => undefined,
-  );
-  const [accounts, ledger, audits] = await Promise.all([
-    database.read('accounts'),
-    database.read('ledger'),
-    database.read('audits'),
-  ]);
+  const [accounts, ledger] = await Promise.all([database.read('accounts'), database.read('ledger')]);
   const countEntries = ({ transfer }: Call): number => ledger.filter((entry) => entry.transfer === transfer.id).length;
   const sumEntries = (id: number): number => sum(ledger.map(({ account, amount }) => (account === id ? amount : 0)));
-  const hasSeenCommit = ({ transfer }: Call): boolean =>
-    audits.every((audit) => audit.transfer !== transfer.id || audit.entries === 2);
   const unknown = [...bank.getCalls('failed'), ...bank.getCalls(undefined)];
   return {
     sum: sum(accounts.map(({ balance }) => balance)),
@@ -168,8 +154,6 @@ async function inspectBooks(bank: Bank, database: BankDatabase): Promise<Record<
     declinedWithEntries: getIds(bank.getCalls('declined').filter((call) => countEntries(call) > 0)),
     lostWithEntries: getIds(bank.getCalls('lost').filter((call) => countEntries(call) > 0)),
     partlyRecorded: getIds(unknown.filter((call) => countEntries(call) === 1)),
-    notAudited: getIds(await findUnaudited()),
-    auditedBeforeCommit: getIds(succeeded.filter((call) => !hasSeenCommit(call))),
   };
 }
 
@@ -195,7 +179,7 @@ describe(`transfers between accounts with seed ${SEED}`, () => {
     ['TypeORM', 'mariadb'],
     ['Mongoose', 'mongodb'],
   ] as const)(
-    'written with injected repositories and helper services, keep their sum while replicas are killed and paused (%s on %s)',
+    'written with @nestjs-cls/transactional and helper services, keep their sum while replicas are killed and paused (%s on %s)',
     async (_orm, kind) => {
       const [redis, database] = await Promise.all([startRedisServer(), startBankDatabase(kind)]);
       const bank = new Bank({ kind, url: database.url, redisPort: redis.port, leaseMs: LEASE_MS });
@@ -212,8 +196,6 @@ describe(`transfers between accounts with seed ${SEED}`, () => {
           declinedWithEntries: [],
           lostWithEntries: [],
           partlyRecorded: [],
-          notAudited: [],
-          auditedBeforeCommit: [],
         });
         expect({
           hasDeclinedCalls: bank.getCalls('declined').length > 0,

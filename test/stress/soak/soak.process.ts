@@ -9,8 +9,9 @@ import { Injectable, Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { Cron, Interval, ScheduleModule } from '@nestjs/schedule';
 import { JobScheduler, LockModule, LockNotAcquiredError, LockService, OnOneInstance } from 'nestjs-locked';
-import { afterCommit, fromTypeOrm } from 'nestjs-locked/transactions';
+import { fromTransactionHost } from 'nestjs-locked/transactions';
 import { DataSource } from 'typeorm';
+import { createTypeOrmHost } from '../../support/applications/create-transaction-host.js';
 import { type BackendAddress, openBackend } from '../../support/backends/backend-address.js';
 
 export interface Settings {
@@ -55,12 +56,13 @@ class Jobs {
 }
 
 const dataSource = await new DataSource({ type: 'postgres', url: databaseUrl }).initialize();
+const host = createTypeOrmHost(dataSource);
 const backend = await openBackend(address, 20_000);
 
 @Module({
   imports: [
     ScheduleModule.forRoot(),
-    LockModule.forRoot({ backend, transactions: fromTypeOrm(dataSource, { createTable: true }) }),
+    LockModule.forRoot({ backend, transactions: fromTransactionHost(host, { createTable: true }) }),
   ],
   providers: [Jobs],
 })
@@ -96,8 +98,8 @@ const STEPS = Object.entries<(next: () => void) => Promise<unknown>>({
   leader: (next) => locks.runAsLeader(`election:${randomUUID()}`, next),
   transaction: (next) =>
     locks.run('wallet', { transaction: true }, async () => {
-      await dataSource.transaction((manager) => manager.query('SELECT 1'));
-      afterCommit(next);
+      await host.tx.query('SELECT 1');
+      await host.withoutTransaction(async () => next());
     }),
   schedule: (next) =>
     locks.run('schedules', async () => {

@@ -1,5 +1,6 @@
 import asyncHooks from 'node:async_hooks';
 import { writeSync } from 'node:fs';
+import { createRequire } from 'node:module';
 import vm from 'node:vm';
 import { TestEnvironment } from 'jest-environment-node';
 
@@ -42,6 +43,8 @@ export default class Environment extends TestEnvironment {
 
   async setup() {
     await super.setup();
+    // For CommonJS packages that require the ES modules of Nest, which Jest's own `require` refuses.
+    this.global.requireOutsideJest = createRequire(import.meta.url);
     process.on('exit', this.#preventRetry);
   }
 

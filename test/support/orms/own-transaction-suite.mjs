@@ -1,7 +1,6 @@
-// Tests fence() in the application's own transaction, with one ORM or driver and without an adapter. run-suite.mjs has
-// the arguments. Here, `open` also returns:
+// Tests fence() in the application's own transaction, with one ORM or driver. run-suite.mjs has the arguments. Here,
+// `open` also returns:
 //
-//   fenceOptions                what fence() must be told, if anything
 //   manualTransaction(body)     the library's other way to a transaction, usually one that is begun and ended by hand
 //   listNonTransactions()       objects of the library that are no open transaction; default: the client
 //   tellsSchema                 whether fence() follows the option schema
@@ -29,7 +28,7 @@ const CASES = {
     const migration = await getMigration();
     // The second call would succeed if the first one had created the table.
     assert.equal(await getMigration(), migration);
-    await (a.orm.createFences?.() ?? a.orm.sql(a.db, migration));
+    await (a.orm.createFences?.() ?? a.sql(migration));
     await a.locks.run(key, PATIENT, () => deposit(a, id));
     assert.equal(await a.readCommitted(id), 1);
   },
@@ -116,7 +115,7 @@ const CASES = {
       );
     await expectMissing(a, name, /\bother for fencing tokens does not exist/);
     if (!isPostgres(url) || !a.orm.tellsSchema) return;
-    await a.orm.sql(a.db, 'CREATE SCHEMA IF NOT EXISTS staging');
+    await a.sql('CREATE SCHEMA IF NOT EXISTS staging');
     const staging = await start({ schema: 'staging' });
     await expectMissing(staging, {}, /"staging"\.nestjs_locked_fences for/);
     await expectMissing(staging, { table: 'public.other' }, / public\.other for/);
@@ -124,7 +123,7 @@ const CASES = {
   },
 };
 
-await runSuite(() => CASES, { hasAdapter: false });
+await runSuite(CASES, { hasHost: false });
 
 /** Adds 1 to a wallet as an application does: it reads the balance, and writes it back in one fenced transaction. */
 function deposit({ orm, inRequest }, id, { begin = 'transaction', options, afterRead } = {}) {

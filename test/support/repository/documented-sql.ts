@@ -8,7 +8,7 @@ const STATEMENT =
 
 /** Returns the SQL that the pages tell their readers to run. A block for MySQL says so in its first line. */
 export function readDocumentedSql(): { page: string; dialect: 'postgres' | 'mysql'; sql: string }[] {
-  const pages = ['docs', 'docs/backends', 'docs/migration', 'docs/orms', 'docs/recipes'].flatMap((folder) =>
+  const pages = ['docs', 'docs/backends', 'docs/migration', 'docs/recipes'].flatMap((folder) =>
     readdirSync(join(ROOT, folder)).flatMap((name) => (name.endsWith('.md') ? `${folder}/${name}` : [])),
   );
   return pages.flatMap((page) =>

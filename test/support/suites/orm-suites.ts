@@ -11,14 +11,14 @@ import type { PostgresServer } from '../servers/postgres-server.js';
 export const ORM_SUITES_FOLDER = join(import.meta.dirname, '../orms');
 
 const IDS = Array.from({ length: 99 }, (_, n) => n + 1);
-export const CREATE_TABLE = 'CREATE TABLE wallet (id int PRIMARY KEY, balance int NOT NULL)';
+const CREATE_TABLE = 'CREATE TABLE wallet (id int PRIMARY KEY, balance int NOT NULL)';
 const CREATE_WALLETS = [CREATE_TABLE, `INSERT INTO wallet VALUES ${IDS.map((id) => `(${id}, 0)`).join(', ')}`];
 
 let databaseCount = 0;
 
 /** One run of a suite. orms/run-suite.mjs explains the arguments. */
 export interface OrmSuiteRun {
-  readonly suite: 'fence' | 'joining' | 'differential' | 'own-transaction';
+  readonly suite: 'own-transaction' | 'transaction-option' | 'full-pool';
   readonly orm: string;
   readonly modes: readonly string[];
   readonly redisUrl: string;
@@ -29,11 +29,11 @@ export interface OrmSuiteRun {
   readonly observe?: 'traced' | 'untraced';
 }
 
-/** Runs a suite, and expects that all of its cases pass on each database in each mode. */
-export async function expectOrmSuitePasses(run: OrmSuiteRun): Promise<void> {
+/** Runs a suite, and expects that all of its cases pass on each database in each mode. Returns its stderr. */
+export async function expectOrmSuitePasses(run: OrmSuiteRun): Promise<string> {
   const { suite, orm, modes, redisUrl, urls, folder = ORM_SUITES_FOLDER, node = process.execPath } = run;
   const args = [`${suite}-suite.mjs`, orm, modes.join(), redisUrl, ...urls];
-  const { stdout } = await promisify(execFile)(node, args, {
+  const { stdout, stderr } = await promisify(execFile)(node, args, {
     cwd: folder,
     env: { ...process.env, OBSERVE: run.observe },
     timeout: 400_000,
@@ -45,6 +45,7 @@ export async function expectOrmSuitePasses(run: OrmSuiteRun): Promise<void> {
   expect(results.filter(({ result }) => result !== 'passed')).toEqual([]);
   expect(results.length).toBeGreaterThan(0);
   expect(Object.keys(report)).toHaveLength(urls.length * modes.length);
+  return stderr;
 }
 
 /** Creates a database, by default with wallets, and returns its URL. */

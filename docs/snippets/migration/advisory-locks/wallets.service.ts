@@ -7,7 +7,7 @@ import { Wallet } from './wallet.entity.js';
 export class WalletsService {
   constructor(private readonly dataSource: DataSource) {}
 
-  @Locked((id: number) => `wallet:${id}`, { transaction: true })
+  @Locked((id: number) => `wallet:${id}`)
   async deposit(id: number, amount: number): Promise<void> {
     await this.dataSource.transaction(async (manager) => {
       await manager.query('SELECT pg_advisory_xact_lock($1)', [id]);

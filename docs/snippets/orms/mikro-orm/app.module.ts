@@ -4,7 +4,8 @@ import { MikroOrmModule } from '@mikro-orm/nestjs';
 import { EntityManager, MikroORM, PostgreSqlDriver } from '@mikro-orm/postgresql';
 import { LockModule } from 'nestjs-locked';
 import { RedisBackend } from 'nestjs-locked/redis';
-import { fromMikroOrm } from 'nestjs-locked/transactions';
+import { fromTransactionHost } from 'nestjs-locked/transactions';
+import { createTransactionHost } from './create-transaction-host.js';
 import { Wallet } from './wallet.entity.js';
 import { WalletsController } from './wallets.controller.js';
 import { WalletsService } from './wallets.service.js';
@@ -26,7 +27,7 @@ import { WalletsService } from './wallets.service.js';
       inject: [ConfigService, EntityManager],
       useFactory: (config: ConfigService, em: EntityManager) => ({
         backend: new RedisBackend({ url: config.get('REDIS_URL', 'redis://localhost:6379') }),
-        transactions: fromMikroOrm(em, { createTable: true }),
+        transactions: fromTransactionHost(createTransactionHost(em), { createTable: true }),
       }),
     }),
   ],

@@ -4,7 +4,6 @@ import { getConnectionToken, MongooseModule } from '@nestjs/mongoose';
 import type { Connection } from 'mongoose';
 import { LockModule } from 'nestjs-locked';
 import { MongoBackend } from 'nestjs-locked/mongodb';
-import { fromMongoose } from 'nestjs-locked/transactions';
 import { Wallet, WalletSchema } from './wallet.schema.js';
 import { WalletsController } from './wallets.controller.js';
 import { WalletsService } from './wallets.service.js';
@@ -21,10 +20,7 @@ import { WalletsService } from './wallets.service.js';
     MongooseModule.forFeature([{ name: Wallet.name, schema: WalletSchema }]),
     LockModule.forRootAsync({
       inject: [getConnectionToken()],
-      useFactory: (connection: Connection) => ({
-        backend: new MongoBackend({ connection }),
-        transactions: fromMongoose(connection),
-      }),
+      useFactory: (connection: Connection) => ({ backend: new MongoBackend({ connection }) }),
     }),
   ],
   controllers: [WalletsController],

@@ -1,18 +1,30 @@
-import { Injectable } from '@nestjs/common';
-import { InjectModel } from '@nestjs/mongoose';
-import type { Model } from 'mongoose';
+import { Injectable, type OnModuleInit } from '@nestjs/common';
+import { InjectConnection, InjectModel } from '@nestjs/mongoose';
+import type { Connection, Model } from 'mongoose';
 import { Locked } from 'nestjs-locked';
+import { fence } from 'nestjs-locked/transactions';
 import { Wallet } from './wallet.schema.js';
 
 @Injectable()
-export class WalletsService {
-  constructor(@InjectModel(Wallet.name) private readonly wallets: Model<Wallet>) {}
+export class WalletsService implements OnModuleInit {
+  constructor(
+    @InjectConnection() private readonly connection: Connection,
+    @InjectModel(Wallet.name) private readonly wallets: Model<Wallet>,
+  ) {}
 
-  @Locked((id: number) => `wallet:${id}`, { transaction: true })
+  async onModuleInit(): Promise<void> {
+    await this.connection.createCollection('nestjs_locked_fences');
+  }
+
+  @Locked((id: number) => `wallet:${id}`)
   async deposit(id: number, amount: number): Promise<number> {
-    const wallet = (await this.wallets.findById(id)) ?? new this.wallets({ _id: id });
-    wallet.balance += amount;
-    await wallet.save();
-    return wallet.balance;
+    return this.connection.transaction(async (session) => {
+      await fence(session, { database: this.connection });
+      const wallet =
+        (await this.wallets.findById(id).session(session)) ?? new this.wallets({ _id: id });
+      wallet.balance += amount;
+      await wallet.save({ session });
+      return wallet.balance;
+    });
   }
 }

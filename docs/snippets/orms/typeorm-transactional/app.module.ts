@@ -3,13 +3,13 @@ import { ConfigModule, ConfigService } from '@nestjs/config';
 import { TypeOrmModule } from '@nestjs/typeorm';
 import { LockModule } from 'nestjs-locked';
 import { RedisBackend } from 'nestjs-locked/redis';
-import { fromTypeOrm } from 'nestjs-locked/transactions';
+import { fromTransactionHost } from 'nestjs-locked/transactions';
 import { DataSource } from 'typeorm';
 import {
   addTransactionalDataSource,
   initializeTransactionalContext,
-  runInTransaction,
 } from 'typeorm-transactional';
+import { createTransactionHost } from './create-transaction-host.js';
 import { Wallet } from './wallet.entity.js';
 import { WalletsController } from './wallets.controller.js';
 import { WalletsService } from './wallets.service.js';
@@ -37,7 +37,9 @@ initializeTransactionalContext();
       inject: [ConfigService, DataSource],
       useFactory: (config: ConfigService, dataSource: DataSource) => ({
         backend: new RedisBackend({ url: config.get('REDIS_URL', 'redis://localhost:6379') }),
-        transactions: fromTypeOrm(dataSource, { runInTransaction, createTable: true }),
+        transactions: fromTransactionHost(createTransactionHost(dataSource), {
+          createTable: true,
+        }),
       }),
     }),
   ],

@@ -1,9 +1,12 @@
 import { Module } from '@nestjs/common';
 import { ConfigModule, ConfigService } from '@nestjs/config';
 import { TypeOrmModule } from '@nestjs/typeorm';
+import { ClsPluginTransactional, TransactionHost } from '@nestjs-cls/transactional';
+import { TransactionalAdapterTypeOrm } from '@nestjs-cls/transactional-adapter-typeorm';
+import { ClsModule } from 'nestjs-cls';
 import { LockModule } from 'nestjs-locked';
 import { RedisBackend } from 'nestjs-locked/redis';
-import { fromTypeOrm } from 'nestjs-locked/transactions';
+import { fromTransactionHost } from 'nestjs-locked/transactions';
 import { DataSource } from 'typeorm';
 import { Wallet } from './wallet.entity.js';
 import { WalletsController } from './wallets.controller.js';
@@ -21,12 +24,18 @@ import { WalletsService } from './wallets.service.js';
         synchronize: true,
       }),
     }),
-    TypeOrmModule.forFeature([Wallet]),
+    ClsModule.forRoot({
+      plugins: [
+        new ClsPluginTransactional({
+          adapter: new TransactionalAdapterTypeOrm({ dataSourceToken: DataSource }),
+        }),
+      ],
+    }),
     LockModule.forRootAsync({
-      inject: [ConfigService, DataSource],
-      useFactory: (config: ConfigService, dataSource: DataSource) => ({
+      inject: [ConfigService, TransactionHost],
+      useFactory: (config: ConfigService, txHost: TransactionHost) => ({
         backend: new RedisBackend({ url: config.get('REDIS_URL', 'redis://localhost:6379') }),
-        transactions: fromTypeOrm(dataSource, { createTable: true }),
+        transactions: fromTransactionHost(txHost, { createTable: true }),
       }),
     }),
   ],

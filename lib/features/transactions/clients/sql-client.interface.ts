@@ -20,3 +20,8 @@ export interface SqlClient {
   /** Runs a statement in the transaction. */
   readonly query: FenceQuery;
 }
+
+/** @internal */
+export interface OrmClient extends SqlClient {
+  readonly orm: 'TypeORM' | 'Prisma' | 'Drizzle' | 'Kysely' | 'Knex' | 'MikroORM';
+}

@@ -15,12 +15,6 @@ export function hasTransactionHost(modules: ModulesContainer): boolean {
   return findProvidersWithMethods(modules, 'withoutTransaction').length > 0;
 }
 
-/** Returns whether the application has a TransactionHost, and has passed none to an adapter, which would hook it. */
-export function hasOnlyUnknownHosts(modules: ModulesContainer): boolean {
-  const hosts = findProvidersWithMethods(modules, 'withTransaction', 'withoutTransaction');
-  return hosts.length > 0 && !hosts.some(({ instance }) => Object.hasOwn(Object(instance), 'withTransaction'));
-}
-
 /**
  * Returns whether the wrapper of a method may be that of `@Transactional()`. `@UseCls()` also wraps with a Proxy, and
  * belongs above the transaction. So if one of the inner wrappers is a Proxy too, that one is the transaction.

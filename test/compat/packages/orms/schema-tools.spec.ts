@@ -117,7 +117,7 @@ describe('prisma db push', () => {
   }
 
   it('keeps all objects with the documented settings', async () => {
-    const settings = ['experimental', 'tables'].map((name) => readSetting('prisma/prisma.config.ts', name));
+    const settings = ['experimental', 'tables'].map((name) => readSetting('schema-tools/prisma.config.ts', name));
     expect(await push(settings.join(' '))).toEqual([LOCKS, FENCES, SEQUENCE]);
   });
 
@@ -127,10 +127,10 @@ describe('prisma db push', () => {
 });
 
 describe('drizzle-kit push', () => {
-  const documentedConfig = readSnippet('drizzle/drizzle.config.ts');
+  const documentedConfig = readSnippet('schema-tools/drizzle.config.ts');
 
   function push(config: string, table?: string): Promise<string[]> {
-    tools.write('schema.ts', readSnippet('drizzle/schema.ts'));
+    tools.write('schema.ts', readSnippet('schema-tools/schema.ts'));
     tools.write('drizzle.config.ts', config.replace('src/schema.ts', 'schema.ts'));
     return listObjectsAfter(['node_modules/drizzle-kit/bin.cjs', 'push', '--force'], table);
   }

@@ -16,16 +16,9 @@ export interface LedgerEntry {
   readonly amount: number;
 }
 
-export interface Audit {
-  readonly transfer: number;
-  /** How many ledger entries of the transfer the listener has seen. */
-  readonly entries: number;
-}
-
 interface Tables {
   readonly accounts: Account;
   readonly ledger: LedgerEntry;
-  readonly audits: Audit;
 }
 
 /** A database server, which the test reaches with the plain driver. */
@@ -60,7 +53,6 @@ function createSqlDatabase(
     async create(accounts) {
       await query('CREATE TABLE accounts (id int PRIMARY KEY, balance int)');
       await query('CREATE TABLE ledger (id serial PRIMARY KEY, transfer int, account int, amount int)');
-      await query('CREATE TABLE audits (id serial PRIMARY KEY, transfer int, entries int)');
       await query(`INSERT INTO accounts VALUES ${accounts.map(({ id, balance }) => `(${id}, ${balance})`).join()}`);
     },
     read: async <Name extends keyof Tables>(table: Name) => (await query(`SELECT * FROM ${table}`)) as Tables[Name][],
@@ -75,7 +67,7 @@ async function startMongoDatabase(): Promise<BankDatabase> {
   return {
     url: server.url,
     async create(accounts) {
-      await Promise.all(['ledger', 'audits'].map((name) => database.createCollection(name)));
+      await database.createCollection('ledger');
       await database.collection('accounts').insertMany(accounts.map((account) => ({ ...account })));
     },
     read: <Name extends keyof Tables>(table: Name) => database.collection(table).find<Tables[Name]>({}).toArray(),

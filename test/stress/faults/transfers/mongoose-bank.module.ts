@@ -1,28 +1,33 @@
 import { type DynamicModule, Injectable, Module } from '@nestjs/common';
-import { OnEvent } from '@nestjs/event-emitter';
-import { getConnectionToken, InjectConnection, InjectModel, MongooseModule } from '@nestjs/mongoose';
+import { ClsPluginTransactional, Transactional, TransactionHost } from '@nestjs-cls/transactional';
+import { TransactionalAdapterMongoose } from '@nestjs-cls/transactional-adapter-mongoose';
+import { getConnectionToken, InjectModel, MongooseModule } from '@nestjs/mongoose';
 import { type Connection, type Model, Schema } from 'mongoose';
+import { ClsModule } from 'nestjs-cls';
 import { LockModule, type LockManagerOptions } from 'nestjs-locked';
-import { fromMongoose } from 'nestjs-locked/transactions';
-import type { Account, Audit, LedgerEntry } from './databases.js';
+import { fromTransactionHost } from 'nestjs-locked/transactions';
+import type { MongooseAdapter } from '../../../support/applications/create-transaction-host.js';
+import type { Account, LedgerEntry } from './databases.js';
 import { AccountsService, LedgerService, type Transfer } from './transfers.service.js';
 
 const MODELS = [
   { name: 'Account', collection: 'accounts', schema: new Schema({ id: Number, balance: Number }) },
   { name: 'Ledger', collection: 'ledger', schema: new Schema({ transfer: Number, account: Number, amount: Number }) },
-  { name: 'Audit', collection: 'audits', schema: new Schema({ transfer: Number, entries: Number }) },
 ];
 
 @Injectable()
 class MongooseAccountsService implements AccountsService {
-  constructor(@InjectModel('Account') private readonly accounts: Model<Account>) {}
+  constructor(
+    @InjectModel('Account') private readonly accounts: Model<Account>,
+    private readonly txHost: TransactionHost<MongooseAdapter>,
+  ) {}
 
   async getBalance(id: number): Promise<number> {
-    return (await this.accounts.findOne({ id }).orFail()).balance;
+    return (await this.accounts.findOne({ id }).session(this.txHost.tx).orFail()).balance;
   }
 
   async setBalance(id: number, balance: number): Promise<void> {
-    const account = await this.accounts.findOne({ id }).orFail();
+    const account = await this.accounts.findOne({ id }).session(this.txHost.tx).orFail();
     await account.set({ balance }).save();
   }
 }
@@ -30,48 +35,41 @@ class MongooseAccountsService implements AccountsService {
 @Injectable()
 class MongooseLedgerService implements LedgerService {
   constructor(
-    @InjectConnection() private readonly connection: Connection,
+    private readonly txHost: TransactionHost<MongooseAdapter>,
     @InjectModel('Ledger') private readonly ledger: Model<LedgerEntry>,
   ) {}
 
+  @Transactional()
   async record({ id, from, to, amount }: Transfer): Promise<void> {
-    await this.connection.transaction(async (session) => {
-      await this.ledger.create([{ transfer: id, account: from, amount: -amount }], { session });
-      await this.ledger.create([{ transfer: id, account: to, amount }], { session });
-    });
-  }
-}
-
-@Injectable()
-class AuditListener {
-  constructor(
-    @InjectModel('Ledger') private readonly ledger: Model<LedgerEntry>,
-    @InjectModel('Audit') private readonly audits: Model<Audit>,
-  ) {}
-
-  @OnEvent('transfer.recorded')
-  async audit({ id }: Transfer): Promise<void> {
-    await this.audits.create({ transfer: id, entries: await this.ledger.countDocuments({ transfer: id }) });
+    const session = this.txHost.tx;
+    await this.ledger.create([{ transfer: id, account: from, amount: -amount }], { session });
+    await this.ledger.create([{ transfer: id, account: to, amount }], { session });
   }
 }
 
 @Module({})
 export class MongooseBankModule {
   static forRoot(url: string, locks: LockManagerOptions): DynamicModule {
+    const adapter: MongooseAdapter = new TransactionalAdapterMongoose({
+      mongooseConnectionToken: getConnectionToken(),
+    });
     return {
       module: MongooseBankModule,
       imports: [
         MongooseModule.forRoot(url),
         MongooseModule.forFeature(MODELS),
+        ClsModule.forRoot({ plugins: [new ClsPluginTransactional({ adapter })] }),
         LockModule.forRootAsync({
-          inject: [getConnectionToken()],
-          useFactory: (connection: Connection) => ({ ...locks, transactions: fromMongoose(connection) }),
+          inject: [TransactionHost, getConnectionToken()],
+          useFactory: (txHost: TransactionHost, database: Connection) => ({
+            ...locks,
+            transactions: fromTransactionHost(txHost, { database }),
+          }),
         }),
       ],
       providers: [
         { provide: AccountsService, useClass: MongooseAccountsService },
         { provide: LedgerService, useClass: MongooseLedgerService },
-        AuditListener,
       ],
       exports: [AccountsService, LedgerService],
     };

@@ -1,5 +1,4 @@
 import { Injectable } from '@nestjs/common';
-import { EventEmitter2 } from '@nestjs/event-emitter';
 import { Locked } from 'nestjs-locked';
 
 export interface Transfer {
@@ -22,7 +21,7 @@ export abstract class AccountsService {
 }
 
 export abstract class LedgerService {
-  /** Writes one entry for each of the two accounts, in a transaction of its own. */
+  /** Writes one entry for each of the two accounts. Its `@Transactional()` joins the transaction of the transfer. */
   abstract record(transfer: Transfer): Promise<void>;
 }
 
@@ -32,18 +31,17 @@ export class TransfersService {
     private readonly accounts: AccountsService,
     private readonly ledger: LedgerService,
     private readonly fraud: FraudService,
-    private readonly events: EventEmitter2,
   ) {}
 
   /** Checks the funds last, so that a declined transfer has writes to roll back. */
   @Locked(({ from, to }: Transfer) => [`account:${from}`, `account:${to}`], { transaction: true })
   async transfer(transfer: Transfer): Promise<void> {
     const { from, to, amount } = transfer;
-    const [fromBalance, toBalance] = await Promise.all([this.accounts.getBalance(from), this.accounts.getBalance(to)]);
+    const fromBalance = await this.accounts.getBalance(from);
+    const toBalance = await this.accounts.getBalance(to);
     await this.accounts.setBalance(to, toBalance + amount);
     await this.fraud.check(transfer);
     await this.ledger.record(transfer);
-    this.events.emit('transfer.recorded', transfer);
     if (fromBalance < amount) throw new InsufficientFundsError(`Account ${from} has less than ${amount}.`);
     await this.accounts.setBalance(from, fromBalance - amount);
   }

@@ -1,8 +1,11 @@
-import { type DynamicModule, Inject, Injectable, Module } from '@nestjs/common';
-import { OnEvent } from '@nestjs/event-emitter';
+import { type DynamicModule, Injectable, Module } from '@nestjs/common';
+import { ClsPluginTransactional, Transactional, TransactionHost } from '@nestjs-cls/transactional';
+import { TransactionalAdapterTypeOrm } from '@nestjs-cls/transactional-adapter-typeorm';
+import { TypeOrmModule } from '@nestjs/typeorm';
+import { ClsModule } from 'nestjs-cls';
 import { LockModule, type LockManagerOptions } from 'nestjs-locked';
-import { fromTypeOrm } from 'nestjs-locked/transactions';
-import { Column, DataSource, Entity, PrimaryColumn, PrimaryGeneratedColumn, type Repository } from 'typeorm';
+import { fromTransactionHost } from 'nestjs-locked/transactions';
+import { Column, DataSource, Entity, PrimaryColumn, PrimaryGeneratedColumn } from 'typeorm';
 import { AccountsService, LedgerService, type Transfer } from './transfers.service.js';
 
 @Entity('accounts')
@@ -29,71 +32,50 @@ class LedgerEntry {
   amount!: number;
 }
 
-@Entity('audits')
-class Audit {
-  @PrimaryGeneratedColumn()
-  id!: number;
-
-  @Column('int')
-  transfer!: number;
-
-  @Column('int')
-  entries!: number;
-}
-
 @Injectable()
 class TypeOrmAccountsService implements AccountsService {
-  constructor(@Inject(Account) private readonly accounts: Repository<Account>) {}
+  constructor(private readonly txHost: TransactionHost<TransactionalAdapterTypeOrm>) {}
 
   async getBalance(id: number): Promise<number> {
-    return (await this.accounts.findOneByOrFail({ id })).balance;
+    return (await this.txHost.tx.findOneByOrFail(Account, { id })).balance;
   }
 
   async setBalance(id: number, balance: number): Promise<void> {
-    await this.accounts.save({ id, balance });
+    await this.txHost.tx.save(Account, { id, balance });
   }
 }
 
 @Injectable()
 class TypeOrmLedgerService implements LedgerService {
-  constructor(private readonly dataSource: DataSource) {}
+  constructor(private readonly txHost: TransactionHost<TransactionalAdapterTypeOrm>) {}
 
+  @Transactional()
   async record({ id, from, to, amount }: Transfer): Promise<void> {
-    await this.dataSource.transaction(async (manager) => {
-      await manager.insert(LedgerEntry, { transfer: id, account: from, amount: -amount });
-      await manager.insert(LedgerEntry, { transfer: id, account: to, amount });
-    });
+    await this.txHost.tx.insert(LedgerEntry, { transfer: id, account: from, amount: -amount });
+    await this.txHost.tx.insert(LedgerEntry, { transfer: id, account: to, amount });
   }
 }
 
-@Injectable()
-class AuditListener {
-  constructor(
-    @Inject(LedgerEntry) private readonly ledger: Repository<LedgerEntry>,
-    @Inject(Audit) private readonly audits: Repository<Audit>,
-  ) {}
-
-  @OnEvent('transfer.recorded')
-  async audit({ id }: Transfer): Promise<void> {
-    await this.audits.save({ transfer: id, entries: await this.ledger.countBy({ transfer: id }) });
-  }
-}
-
-/** Provides the repository of each entity as `TypeOrmModule.forFeature` does, with the entity as its token. */
 @Module({})
 export class TypeOrmBankModule {
-  static async forRoot(type: 'postgres' | 'mariadb', url: string, locks: LockManagerOptions): Promise<DynamicModule> {
-    const entities = [Account, LedgerEntry, Audit];
-    const dataSource = await new DataSource({ type, url, entities }).initialize();
+  static forRoot(type: 'postgres' | 'mariadb', url: string, locks: LockManagerOptions): DynamicModule {
+    const adapter = new TransactionalAdapterTypeOrm({ dataSourceToken: DataSource });
     return {
       module: TypeOrmBankModule,
-      imports: [LockModule.forRoot({ ...locks, transactions: fromTypeOrm(dataSource, { createTable: true }) })],
+      imports: [
+        TypeOrmModule.forRoot({ type, url, entities: [Account, LedgerEntry] }),
+        ClsModule.forRoot({ plugins: [new ClsPluginTransactional({ adapter })] }),
+        LockModule.forRootAsync({
+          inject: [TransactionHost],
+          useFactory: (txHost: TransactionHost) => ({
+            ...locks,
+            transactions: fromTransactionHost(txHost, { createTable: true }),
+          }),
+        }),
+      ],
       providers: [
-        { provide: DataSource, useValue: dataSource },
-        ...entities.map((entity) => ({ provide: entity, useValue: dataSource.getRepository(entity) })),
         { provide: AccountsService, useClass: TypeOrmAccountsService },
         { provide: LedgerService, useClass: TypeOrmLedgerService },
-        AuditListener,
       ],
       exports: [AccountsService, LedgerService],
     };

@@ -1,6 +1,8 @@
+import { AsyncLocalStorage } from 'node:async_hooks';
 import { describe, expect, it, jest } from '@jest/globals';
 import { LockConfigError, LockManager, type RunOptions, type TransactionRunner } from 'nestjs-locked';
-import { FencedTransactions, type FencedTransactionsOptions } from 'nestjs-locked/transactions';
+import { TestingBackend } from 'nestjs-locked/testing';
+import { FencedTransactions, type FencedTransactionsOptions, fromTransactionHost } from 'nestjs-locked/transactions';
 import { MemoryBackend } from '../../../../lib/backends/memory/index.js';
 
 const inTransaction: RunOptions = { transaction: true };
@@ -20,7 +22,7 @@ describe('the option transaction', () => {
     }
   });
 
-  it('is passed to the adapter if it is an object', async () => {
+  it('is passed to the runner if it is an object', async () => {
     const run = jest.fn();
     const options = { isolationLevel: 'SERIALIZABLE', timeoutMs: 1 } as const;
     for (const transaction of [options, true, false]) await createLocks(run).run('a', { transaction }, () => 0);
@@ -67,12 +69,37 @@ describe('the option transaction', () => {
   });
 });
 
+describe('fromTransactionHost', () => {
+  const createHost = (tx: unknown) => ({ tx, isTransactionActive: () => false, withTransaction: jest.fn<never>() });
+
+  it('refuses the client of an ORM in place of a host', () => {
+    expect(() => fromTransactionHost({ transaction: () => undefined } as never)).toThrow('needs the TransactionHost');
+  });
+
+  it('asks for the dialect at startup if the ORM does not tell it', () => {
+    const prisma = { [Symbol.toStringTag]: 'PrismaClient', $queryRawUnsafe: () => undefined };
+    expect(() => fromTransactionHost(createHost(prisma))).toThrow("{ dialect: 'postgres' }");
+  });
+
+  it('runs the body with a mocked ORM only under a test double', async () => {
+    const transactions = fromTransactionHost(createHost({ save: jest.fn() }));
+    const body = jest.fn(() => 'ran');
+    const refused = new LockManager({ backend: new MemoryBackend(), transactions }).run('a', inTransaction, body);
+    await expect(refused).rejects.toThrow('does not recognize the tx of its host');
+    expect(body).not.toHaveBeenCalled();
+    expect(await new LockManager({ backend: new TestingBackend(), transactions }).run('a', inTransaction, body)).toBe(
+      'ran',
+    );
+  });
+});
+
 describe('the option query', () => {
   it.each([undefined, 1])('must return rows: if it returns %s, no method runs', async (answer) => {
+    const open = new AsyncLocalStorage<true>();
     const transactions = new FencedTransactions({
-      run: (body) => body(),
+      run: (body) => open.run(true, body),
       query: async () => answer,
-      isActive: () => false,
+      isActive: () => open.getStore() === true,
     });
     const locks = new LockManager({ backend: new MemoryBackend(), transactions });
     let calls = 0;
@@ -99,7 +126,7 @@ describe('a lock inside an open transaction', () => {
   it('is an error that says what to do, also in the listener of an event', async () => {
     const locking = lockInside();
     await expect(locking).rejects.toThrow(LockConfigError);
-    await expect(locking).rejects.toThrow(/put @Locked above @Transactional\(\).* emit the event after the commit\./);
+    await expect(locking).rejects.toThrow(/replace @Transactional\(\) with.* txHost\.withoutTransaction\(/);
   });
 
   it('is granted if the option allows it', async () => {

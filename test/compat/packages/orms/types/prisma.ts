@@ -1,4 +1,6 @@
-import { fence } from 'nestjs-locked/transactions';
+import type { TransactionHost } from '@nestjs-cls/transactional';
+import type { TransactionalAdapterPrisma } from '@nestjs-cls/transactional-adapter-prisma';
+import { fence, fromTransactionHost } from 'nestjs-locked/transactions';
 import type { PrismaClient } from '../generated/prisma/index.js';
 
 export async function fencePrisma(prisma: PrismaClient): Promise<void> {
@@ -7,3 +9,6 @@ export async function fencePrisma(prisma: PrismaClient): Promise<void> {
   // @ts-expect-error: Prisma does not tell the dialect
   await prisma.$transaction((tx) => fence(tx));
 }
+
+export const createRunner = (txHost: TransactionHost<TransactionalAdapterPrisma<PrismaClient>>) =>
+  fromTransactionHost(txHost, { dialect: 'postgres' });
