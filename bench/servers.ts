@@ -54,6 +54,16 @@ export const durableServers = {
 
 export type Database = keyof typeof durableServers;
 
+/** Starts a primary and a standby that do not write to the disk. */
+export async function startRedisWithStandby(): Promise<Server> {
+  const primary = await startRedisServer({ config: { 'repl-diskless-sync': 'no' } });
+  const standby = await startRedisServer({ config: { replicaof: `127.0.0.1 ${primary.port}` } });
+  await primary.admin.set('ready', '');
+  await primary.admin.wait(1, 60_000);
+  const stop = () => Promise.all([primary.stop(), standby.stop()]);
+  return describe({ url: primary.url, stop }, `Redis ${await readRedisVersion(primary.url)}`, 'ioredis');
+}
+
 function describe(server: Omit<Server, 'versions'>, name: string, ...clients: string[]): Server {
   return { url: server.url, versions: [name, ...readPackageVersions(clients)], stop: () => server.stop() };
 }

@@ -41,7 +41,10 @@ export function createLockProviders(name: string): Provider[] {
         const managerOptions = createManagerOptions(options, name);
         // A missing driver cannot heal, so it fails the startup, which stops a rolling deployment.
         await managerOptions.backend.loadDriver?.();
-        return new LockService(managerOptions);
+        const service = new LockService(managerOptions);
+        // This makes the backend warn of its server's settings. The application starts even if the server is down.
+        if (process.env['NODE_ENV'] === 'production') managerOptions.backend.verify?.().catch(() => undefined);
+        return service;
       },
     }),
   ];

@@ -17,6 +17,7 @@ const logger = new Logger('LockService');
 /** Logs the locks that a lock service has lost, and those that delay its shutdown. */
 export class LossLogger implements LockObserver {
   private readonly losses: Loss[] = [];
+  private readonly keptKeys: string[] = [];
   private isWaiting = false;
 
   constructor(locks: LockManager) {
@@ -25,9 +26,12 @@ export class LossLogger implements LockObserver {
 
   onLost(loss: Loss): void {
     this.losses.push(loss);
-    if (this.isWaiting) return;
-    this.isWaiting = true;
-    setImmediate(() => this.logUntilQuiet());
+    this.scheduleLog();
+  }
+
+  onKeptAfterLoss(key: string): void {
+    this.keptKeys.push(key);
+    this.scheduleLog();
   }
 
   onOverdue(keys: readonly string[]): void {
@@ -41,8 +45,14 @@ export class LossLogger implements LockObserver {
     this.logLosses();
   }
 
+  private scheduleLog(): void {
+    if (this.isWaiting) return;
+    this.isWaiting = true;
+    setImmediate(() => this.logUntilQuiet());
+  }
+
   private logUntilQuiet(): void {
-    this.isWaiting = this.losses.length > 0;
+    this.isWaiting = this.losses.length + this.keptKeys.length > 0;
     if (this.isWaiting) setTimeout(() => this.logUntilQuiet(), LOG_INTERVAL_MS).unref();
     this.logLosses();
   }
@@ -53,6 +63,7 @@ export class LossLogger implements LockObserver {
     const [first, ...others] = losses.filter(({ error }) => error.reason !== 'closed');
     if (first !== undefined) logger.warn(formatLossWarning(first, others.length));
     if (abandoned.length > 0) logger.warn(formatShutdownWarning(abandoned));
+    if (this.keptKeys.length > 0) logger.warn(formatKeptWarning(this.keptKeys.splice(0)));
   }
 }
 
@@ -63,6 +74,13 @@ export class LossLogger implements LockObserver {
 function formatLossWarning({ error: { message }, operation }: Loss, otherCount: number): string {
   const suffix = otherCount === 0 ? '' : ` Other locks that were lost at the same time: ${otherCount}.`;
   return `${operation === undefined ? '' : `${operation}: `}${message}${suffix}`;
+}
+
+function formatKeptWarning(keys: readonly string[]): string {
+  return (
+    `These locks are lost, but the server keeps their keys until their code ends or releases them: ${formatKeys(keys)}. ` +
+    'Stop the work when lock.signal aborts, and release a lost lock from acquire(). If the code hangs, use forceRelease.'
+  );
 }
 
 function formatShutdownWarning(losses: readonly Loss[]): string {

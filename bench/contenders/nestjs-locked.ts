@@ -15,6 +15,7 @@ import { createBackend } from './create-backend.js';
 /** nestjs-locked on each backend. All of them call `run`, as `@Locked` does. */
 export const nestjsLocked = {
   'nestjs-locked': async (url) => runOn(await createBackend(url)),
+  'minReplicas: 1': (url) => runOn(new RedisBackend({ url, commandTimeoutMs: COMMAND_TIMEOUT_MS, minReplicas: 1 })),
   memory: () => runOn(new MemoryBackend()),
   'memory, with metrics': () => runObserved(),
   'memory, with metrics and traces': () => {

@@ -3,12 +3,14 @@ import type { Contender } from '../contenders/index.js';
 import { formatEstimate, formatNumber, type Scenario } from '../page.js';
 import { reportProgress } from '../report-progress.js';
 import { estimate, ratio, runRounds, type RunSettings } from '../rounds.js';
-import { type Database, durableServers } from '../servers.js';
+import { durableServers, startRedisWithStandby } from '../servers.js';
 import { readPackageVersions } from '../versions.js';
 import { Worker } from '../worker.js';
 
+const SERVERS = { ...durableServers, 'Redis with a standby': startRedisWithStandby };
+
 interface Comparison {
-  readonly database: Database;
+  readonly database: keyof typeof SERVERS;
   readonly own: Contender;
   readonly other: Contender;
   /** The larger number of callers. The smaller one is 1. */
@@ -21,7 +23,7 @@ const WARM_UP_FACTOR = 10;
 export const freeKeys = [
   createScenario(
     { name: 'free-keys', title: 'Free keys on MongoDB, ZooKeeper and etcd' },
-    'By hand, a lock is `insertOne`, then `deleteOne`. The recipe of ZooKeeper uses the same driver as nestjs-locked.',
+    'By hand, a lock is `insertOne`, then `deleteOne`. The recipe of ZooKeeper uses the same driver as nestjs-locked. The servers wait for the disk.',
     [
       { database: 'MongoDB', own: 'nestjs-locked', other: 'by hand on MongoDB', callers: 64 },
       { database: 'ZooKeeper', own: 'nestjs-locked', other: 'the recipe of ZooKeeper', callers: 64 },
@@ -30,12 +32,17 @@ export const freeKeys = [
   ),
   createScenario(
     { name: 'transactions', title: 'Transactions on PostgreSQL' },
-    'Under each lock, a transaction of TypeORM reads a row and updates it. With `transaction: true`, `@nestjs-cls/transactional` opens it.',
+    'Under each lock, a transaction of TypeORM reads a row and updates it. With `transaction: true`, `@nestjs-cls/transactional` opens it. The servers wait for the disk.',
     [
       { database: 'PostgreSQL', own: 'fence()', other: 'pg_advisory_xact_lock', callers: 8 },
       { database: 'PostgreSQL', own: 'transaction: true', other: 'pg_advisory_xact_lock', callers: 8 },
     ],
     ['typeorm', '@nestjs-cls/transactional'],
+  ),
+  createScenario(
+    { name: 'min-replicas', title: 'Waiting for a Redis standby' },
+    'The standby runs on the same machine, so it hardly lags. On a network, each grant also waits for the lag.',
+    [{ database: 'Redis with a standby', own: 'minReplicas: 1', other: 'nestjs-locked', callers: 64 }],
   ),
 ];
 
@@ -54,8 +61,8 @@ function createScenario(
       const loads = results.flatMap((result) => result.loads);
       return {
         text:
-          `Callers of one process lock a new key in each call, without an HTTP server. ${description} The servers ` +
-          'wait for the disk. A proxy counts the chunks of bytes that one caller sends as requests, in a run of its ' +
+          `Callers of one process lock a new key in each call, without an HTTP server. ${description} ` +
+          'A proxy counts the chunks of bytes that one caller sends as requests, in a run of its ' +
           `own. Rounds: ${loads[0]?.rounds}.`,
         chart: {
           title: 'Locks per second, relative to the other lock',
@@ -70,7 +77,7 @@ function createScenario(
 
 async function compare({ database, own, other, callers }: Comparison, settings: RunSettings) {
   reportProgress(`  ${database}`);
-  const server = await durableServers[database]();
+  const server = await SERVERS[database]();
   const workers = { own: new Worker(), other: new Worker() };
   const run = (side: keyof typeof workers, count: number, forMs: number, url = server.url) =>
     workers[side].measure('freeKeys', { contender: { own, other }[side], url, count, forMs, newKeys: true });

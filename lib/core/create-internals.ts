@@ -64,7 +64,10 @@ function createLocalState(runtime: Runtime, queues: TransientMap<string, LocalQu
 
 function describeQueue(queue: LocalQueue, backend: LockBackend): LocalKey {
   const lock = queue.holders.claims.first?.locks.first;
-  const holder = lock === undefined || lock.isReleased ? undefined : { request: lock.request, since: lock.acquiredAt };
+  const holder =
+    lock === undefined || lock.isReleased
+      ? undefined
+      : { request: lock.request, since: lock.acquiredAt, isLost: lock.loss !== undefined };
   const waiters = queue.size === 0 ? [] : queue.getWaiters().map((waiter) => describeWaiter(waiter, backend));
   return { key: queue.key, isIdle: holder === undefined && queue.isIdle, holder, waiters };
 }

@@ -1,4 +1,5 @@
 import { AsyncResource } from 'node:async_hooks';
+import { INTERNALS } from '../core/api/internals.js';
 import type { Lock } from '../core/api/lock.interface.js';
 import { LockLostError } from '../errors/lock-lost.error.js';
 
@@ -14,6 +15,8 @@ const READER_TIMEOUT_MS = 10_000;
  * | open   | the scope is created      | succeeds    | pending  |
  * | lost   | `lossSignal` aborts       | throws      | resolved |
  * | closed | the last stream has ended | throws      | resolved |
+ *
+ * A loss ends the call at once. Work that is still running then keeps the key by `retainKey`.
  */
 export class StreamScope {
   /** Resolves when the lock may be released. The callback of `LockManager.run` returns this promise. */
@@ -39,6 +42,11 @@ export class StreamScope {
   /** Runs a callback in the async context that holds the lock. */
   runInLockContext<T>(callback: () => T): T {
     return this.asyncContext.runInAsyncScope(callback);
+  }
+
+  /** Keeps the key for running work, even if a loss ends the call. Call the result once, when the work has ended. */
+  retainKey(): () => void {
+    return this.lock[INTERNALS].retain();
   }
 
   /**
@@ -92,7 +100,10 @@ export class StreamScope {
    * `endStream`. The default calls `endStream` immediately.
    */
   holdUntilSettled(value: unknown, onSettled = (endStream: () => void): void => endStream()): void {
-    if (!(value instanceof Promise) || this.isClosed || this.lossSignal?.aborted === true) return;
+    if (!(value instanceof Promise) || this.isClosed) return;
+    const stopRetaining = this.retainKey();
+    value.then(stopRetaining, stopRetaining);
+    if (this.lossSignal?.aborted === true) return;
     const endStream = this.addStream();
     const handleSettled = (): void => onSettled(() => void ignoreErrors(endStream));
     value.then(handleSettled, handleSettled);

@@ -61,7 +61,9 @@ function wrapUnlessObservable(scope: StreamScope, value: unknown): unknown {
  */
 function wrapObservable(scope: StreamScope, source: Observable<unknown>): Observable<unknown> {
   const startReader = scope.holdForFirstReader();
-  const lost = scope.lossSignal === undefined ? NEVER : fromEvent(scope.lossSignal, 'abort');
+  const { lossSignal } = scope;
+  const lost =
+    lossSignal === undefined ? NEVER : fromEvent(lossSignal, 'abort').pipe(map(() => lossSignal.throwIfAborted()));
   const wrapped = source.pipe(
     takeUntil(lost),
     map((value) => wrapUnlessObservable(scope, value)),
@@ -93,6 +95,7 @@ function wrapObservable(scope: StreamScope, source: Observable<unknown>): Observ
  */
 function trackReadable(scope: StreamScope, stream: Readable): void {
   const endStream = scope.addStream();
+  const stopRetaining = scope.retainKey();
   const destroy = (): void => void stream.destroy(scope.lossSignal?.reason as Error);
   // The locked method may have read the first bytes itself. Only later reads show that the stream has a reader.
   const { readableDidRead } = stream;
@@ -108,6 +111,7 @@ function trackReadable(scope: StreamScope, stream: Readable): void {
   // has no reader.
   finished(stream, { writable: false }, () => {
     cancelTimeout();
+    stopRetaining();
     scope.lossSignal?.removeEventListener('abort', destroy);
     void ignoreErrors(endStream);
   });
@@ -181,11 +185,14 @@ function wrapIterator(scope: StreamScope, source: AsyncIterator<unknown, unknown
   // A source that is not a generator may run several steps concurrently. The stream ends when the last step settles.
   let pendingStepCount = 0;
   let isDone = false;
+  // A pending step keeps the key, and may be waiting for an event that never comes.
+  scope.lossSignal?.addEventListener('abort', () => void (pendingStepCount > 0 && stopSource()), { once: true });
 
   const runStep = async (callSource: () => Step | Promise<Step>): Promise<Step> => {
     cancelTimeout();
     if (isDone) return { done: true, value: undefined };
     pendingStepCount += 1;
+    const stopRetaining = scope.retainKey();
     let hasFailed = false;
     try {
       scope.assertOpen();
@@ -201,6 +208,7 @@ function wrapIterator(scope: StreamScope, source: AsyncIterator<unknown, unknown
       throw error;
     } finally {
       pendingStepCount -= 1;
+      stopRetaining();
       if (isDone && pendingStepCount === 0) await (hasFailed ? ignoreErrors(endStream) : endStream());
     }
   };

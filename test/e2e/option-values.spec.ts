@@ -131,7 +131,16 @@ describeOptions('MongoBackend', (options: First<typeof MongoBackend>) => new Mon
 });
 describeOptions('RedisBackend', (options: First<typeof RedisBackend>) => new RedisBackend(options), {
   valid: { url: 'redis://host' },
-  wrong: { url: 6379, options: [], client: SECRET, prefix: '{a}', commandTimeoutMs: '5000', onWarning: 'false' },
+  wrong: {
+    url: 6379,
+    options: [],
+    client: SECRET,
+    prefix: '{a}',
+    commandTimeoutMs: '5000',
+    minReplicas: '1',
+    acceptLossOnRestart: 'false',
+    onWarning: 'false',
+  },
 });
 describeOptions('EtcdBackend', (options: EtcdBackendOptions) => new EtcdBackend(options), {
   valid: { url: 'https://host', username: 'app', password: SECRET },

@@ -32,6 +32,7 @@ export type Fault =
   | (typeof COMMON_FAULTS)[number]
   | ('executed late' | 'server clock set')
   | ('failover' | 'restarted empty' | 'new epoch' | 'scripts flushed')
+  | ('standby lagging' | 'standby promoted')
   | ('election' | 'server down' | 'server cut off' | 'server lagging')
   | ('session expired' | 'session moved' | 'empty queue removed');
 

@@ -1,4 +1,5 @@
 import { describeSimulation } from './describe-simulation.js';
-import { createRedisFamily } from './families/redis.family.js';
+import { createRedisFamily, createRedisStandbyFamily } from './families/redis.family.js';
 
 describeSimulation(createRedisFamily());
+describeSimulation(createRedisStandbyFamily());

@@ -87,7 +87,8 @@ export class Redis {
       subscribe: async () => undefined,
       reconnectSubscriber: () => undefined,
       verifyPermissions: async () => undefined,
-      info: async () => '',
+      verifyWait: async () => undefined,
+      info: async () => [],
       async *scan() {},
       close: () => undefined,
     };

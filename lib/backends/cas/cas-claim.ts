@@ -322,7 +322,9 @@ export class CasClaim implements BackendClaim {
     const { id } = this.request;
     const state = this.getEntryState(draft);
     if (state === 'evicted') return () => 'evicted';
-    if (state !== 'queued' || draft.get(id)?.sequence !== this.attempts.sequence) {
+    // The code of the holder may still run, so an expired claim stays until it is withdrawn or others drop it.
+    if (state === 'expired') return () => 'lost';
+    if (state === 'absent' || draft.get(id)?.sequence !== this.attempts.sequence) {
       // If the stored sequence number is not that of the grant, a delayed write added the claim again after the
       // claim had been removed. Other claims may have held the key in between.
       draft.remove(id);

@@ -1,7 +1,8 @@
+import { NotSentError } from '../../errors/not-sent.error.js';
 import type { Clock } from '../../utils/clock.js';
 import { TurnFlusher } from '../../utils/turn-flusher.js';
 import type { RedisChannel } from './redis-channel.js';
-import type { RedisTransport } from './redis-transport.interface.js';
+import type { ConfirmWrite, OnSent, RedisTransport } from './redis-transport.interface.js';
 import { classifyError } from './redis.errors.js';
 
 /**
@@ -41,7 +42,8 @@ export type CallVerb = keyof typeof VERB_CODES;
 
 /** A call that waits for its reply. */
 interface PendingCall {
-  onReply(reply: unknown): void;
+  /** @param confirm Is set with `minReplicas`. */
+  onReply(reply: unknown, confirm: ConfirmWrite | undefined): void;
   onError(error: unknown): void;
 }
 
@@ -82,6 +84,7 @@ export class RedisBucket {
     private readonly transport: RedisTransport,
     private readonly clock: Clock,
     private readonly commandTimeoutMs: number,
+    readonly minReplicas: number,
   ) {
     this.flusher = new TurnFlusher(clock, () => this.flush());
   }
@@ -99,14 +102,32 @@ export class RedisBucket {
   /**
    * Adds a call to the open batch, and resolves with its parsed reply. `calls.lua.ts` documents the payloads and the
    * replies.
+   *
+   * @param needsConfirmation Returns whether a reply counts only when `minReplicas` standbys have confirmed it. The
+   * reply is parsed at once in any case. Default: no reply does.
    */
-  call<T>(verb: CallVerb, key: string, payload: string, parseReply: (reply: unknown) => T | Promise<T>): Promise<T> {
+  call<T>(
+    verb: CallVerb,
+    key: string,
+    payload: string,
+    parseReply: (reply: unknown) => T | Promise<T>,
+    needsConfirmation?: (reply: unknown) => boolean,
+  ): Promise<T> {
     return new Promise((resolve, reject) => {
+      const onReply: PendingCall['onReply'] = (reply, confirm) => {
+        const result = parseReply(reply);
+        if (confirm === undefined || needsConfirmation?.(reply) !== true) resolve(result);
+        else
+          Promise.all([result, confirm(this.minReplicas)]).then(
+            ([value]) => resolve(value),
+            (error: unknown) => reject(toUnknownOutcome(error)),
+          );
+      };
       const batch = (this.openBatch ??= { keys: [], verbs: '', payloads: [], calls: [] });
       batch.keys.push(key);
       batch.verbs += VERB_CODES[verb];
       batch.payloads.push(payload);
-      const batchSize = batch.calls.push({ onReply: (reply) => resolve(parseReply(reply)), onError: reject });
+      const batchSize = batch.calls.push({ onReply, onError: reject });
       const isRenewal = verb === 'renew';
       const isFull = batchSize >= (isRenewal ? MAX_BATCH_SIZE_AFTER_RENEWAL : MAX_CALLS_PER_COMMAND);
       if (isFull || (!isRenewal && batchSize === 1 && this.isTrafficSequential)) this.flush();
@@ -135,27 +156,29 @@ export class RedisBucket {
       this.commandsInFlight -= 1;
       calls.forEach((call) => call.onError(error));
     };
-    this.send(batch, sentAt).then((replies) => {
+    let confirm: ConfirmWrite | undefined;
+    const onSent = this.minReplicas === 0 ? undefined : (latest: ConfirmWrite) => void (confirm = latest);
+    this.send(batch, sentAt, onSent).then((replies) => {
       if (!Array.isArray(replies)) return fail(new Error('the reply to the script is not a list'));
       this.commandsInFlight -= 1;
       // The first reply is the server's time.
       this.recordTimes(sentAt, replies[0]);
-      calls.forEach((call, index) => this.settle(call, replies[index + 1]));
+      calls.forEach((call, index) => this.settle(call, replies[index + 1], confirm));
     }, fail);
   }
 
   /** Passes a reply to its call. If this call has failed, the other calls of the batch are not affected. */
-  private settle(call: PendingCall, reply: unknown): void {
+  private settle(call: PendingCall, reply: unknown, confirm: ConfirmWrite | undefined): void {
     try {
       const hasFailed = Array.isArray(reply) && reply[0] === 'failed';
       if (hasFailed) call.onError(classifyError(new Error(reply[1] as string), this.transport.isCluster));
-      else call.onReply(reply);
+      else call.onReply(reply, confirm);
     } catch (error) {
       call.onError(error);
     }
   }
 
-  private send(batch: Batch, sentAt: number): Promise<unknown> {
+  private send(batch: Batch, sentAt: number, onSent: OnSent | undefined): Promise<unknown> {
     const keys = /[jtJTau]/.test(batch.verbs) ? [...batch.keys, `${this.keyPrefix}last`] : batch.keys;
     // `notAfter` is the server time after which the script rejects the attempts of this batch, because the command has
     // timed out in this process. The value is an upper bound: the server read its clock after `serverTimeRequestedAt`,
@@ -165,7 +188,7 @@ export class RedisBucket {
     const allowedMs = this.commandTimeoutMs + this.lastRoundTripMs;
     const offsetMicros = (sentAt - this.serverTimeRequestedAt + allowedMs) * 1_000;
     const notAfter = this.serverTimeMicros === 0 ? 0 : Math.ceil(this.serverTimeMicros + offsetMicros);
-    return this.transport.runScript(keys, [notAfter, batch.verbs, ...batch.payloads]);
+    return this.transport.runScript(keys, [notAfter, batch.verbs, ...batch.payloads], onSent);
   }
 
   private recordTimes(sentAt: number, serverTimeMicros: number): void {
@@ -174,4 +197,9 @@ export class RedisBucket {
     this.serverTimeMicros = serverTimeMicros;
     this.serverTimeRequestedAt = sentAt;
   }
+}
+
+/** The script has run, even if its WAIT could not be sent. */
+function toUnknownOutcome(error: unknown): unknown {
+  return error instanceof NotSentError ? new Error(error.message, { cause: error }) : error;
 }

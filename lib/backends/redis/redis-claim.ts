@@ -49,6 +49,7 @@ export class RedisClaim implements BackendClaim {
    * sequence.
    */
   private lastWaitingReply = { sequence: 0, epoch: '' };
+  private wasNotifiedOfGrant = false;
   private notify: NotificationCallback | undefined = undefined;
 
   /** @param processId Identifies this process in encoded claims and in channel names. */
@@ -76,10 +77,7 @@ export class RedisClaim implements BackendClaim {
 
   renew(leaseMs: number): Promise<RenewResult> {
     const payload = `${Math.ceil(leaseMs)} ${this.sequence} ${this.encodedClaim}`;
-    return this.bucket.call('renew', this.queueKey, payload, (reply) => {
-      if (reply === 1) return 'renewed';
-      return reply === 0 ? 'lost' : 'evicted';
-    });
+    return this.bucket.call('renew', this.queueKey, payload, parseRenewal, isRenewed);
   }
 
   withdraw(): Promise<WithdrawResult> {
@@ -100,7 +98,8 @@ export class RedisClaim implements BackendClaim {
    * Handles a notification from the channel. The notification counts as a grant only if it has the current sequence of
    * the claim and comes from the epoch in which the claim joined the queue. No notification counts as a grant while an
    * attempt is waiting for its reply, because that reply may bring a different sequence. A notification that does not
-   * count as a grant is passed on without a status, so the core queries the server.
+   * count as a grant is passed on without a status, so the core queries the server. With `minReplicas`, that applies to
+   * all notifications, because only a write on the connection of this process can be confirmed.
    */
   onNotification(held?: HeldStatus, epoch?: string): void {
     const { sequence, lastWaitingReply } = this;
@@ -108,7 +107,8 @@ export class RedisClaim implements BackendClaim {
     const passesEpochCheck = sequence !== lastWaitingReply.sequence || epoch === lastWaitingReply.epoch;
     const isGrant =
       this.sequenceAttemptNumber === this.lastRequestNumber && passesEpochCheck && held?.sequence === BigInt(sequence);
-    this.notify?.(isGrant ? held : undefined);
+    this.wasNotifiedOfGrant ||= held !== undefined;
+    this.notify?.(isGrant && this.bucket.minReplicas === 0 ? held : undefined);
   }
 
   private sendWithdrawal(): Promise<WithdrawResult> {
@@ -126,7 +126,7 @@ export class RedisClaim implements BackendClaim {
       if (typeof reply === 'number') {
         // The claim was granted while it was waiting, but no notification arrived. The subscriber connection may be
         // dead.
-        if (reply === this.lastWaitingReply.sequence) bucket.channel.checkConnection();
+        if (reply === this.lastWaitingReply.sequence && !this.wasNotifiedOfGrant) bucket.channel.checkConnection();
         this.recordSequence(attemptNumber, reply);
         return { held: true, sequence: BigInt(reply), leaseMs: request.leaseMs };
       }
@@ -137,11 +137,11 @@ export class RedisClaim implements BackendClaim {
     };
     const { reservationSequence } = request;
     if (reservationSequence !== undefined)
-      return bucket.call('run', queueKey, `${reservationSequence} ${claim}`, parseReply);
+      return bucket.call('run', queueKey, `${reservationSequence} ${claim}`, parseReply, isDecision);
     // Later attempts use other verbs, because by then the claim may have been evicted or have an outdated sequence.
-    if (attemptNumber === 1) return bucket.call(enqueue ? 'join' : 'try', queueKey, claim, parseReply);
+    if (attemptNumber === 1) return bucket.call(enqueue ? 'join' : 'try', queueKey, claim, parseReply, isDecision);
     const payload = `${lastWaitingReply.sequence}@${lastWaitingReply.epoch} ${claim}`;
-    return bucket.call(enqueue ? 'rejoin' : 'retry', queueKey, payload, parseReply);
+    return bucket.call(enqueue ? 'rejoin' : 'retry', queueKey, payload, parseReply, isDecision);
   }
 
   /**
@@ -191,6 +191,23 @@ export class RedisClaim implements BackendClaim {
     this.sequence = sequence;
     return true;
   }
+}
+
+function isRenewed(reply: unknown): boolean {
+  return reply === 1;
+}
+
+function parseRenewal(reply: unknown): RenewResult {
+  if (isRenewed(reply)) return 'renewed';
+  return reply === 0 ? 'lost' : 'evicted';
+}
+
+/**
+ * Returns whether the reply to an attempt says who holds the key. A refusal needs the standbys too. Otherwise, while
+ * they are down, a caller would be told that the key is busy, because of a claim that cannot be granted either.
+ */
+function isDecision(reply: unknown): boolean {
+  return typeof reply === 'number' || (Array.isArray(reply) && (reply[0] === 'waiting' || reply[0] === 'refused'));
 }
 
 /**

@@ -10,7 +10,9 @@ import {
   type RedisDriver,
 } from './drivers/redis-driver.interface.js';
 import { RedisConnector } from './redis-connector.js';
+import type { OnSent } from './redis-transport.interface.js';
 import { classifyError } from './redis.errors.js';
+import { ReplicaWaiter } from './replica-waiter.js';
 
 /**
  * How long the pool waits before it connects to a server again after a failure to connect. Requests to that server fail
@@ -47,12 +49,12 @@ export class RedisConnectionPool {
    * Sends a command, without retries. If the connection is ready, the command is passed to the client library
    * synchronously.
    */
-  send(address: string, command: string, args: CommandArguments): Promise<unknown> {
+  send(address: string, command: string, args: CommandArguments, onSent?: OnSent): Promise<unknown> {
     if (this.isClosed) return Promise.reject(createBackendClosedError('redis'));
     const readyConnection = this.readyConnections.get(address);
-    if (readyConnection !== undefined) return readyConnection.send(command, args);
+    if (readyConnection !== undefined) return readyConnection.send(command, args, onSent);
     const opening = this.openingConnections.get(address) ?? this.open(address);
-    return this.connector.waitBeforeSending(opening).then((connection) => connection.send(command, args));
+    return this.connector.waitBeforeSending(opening).then((connection) => connection.send(command, args, onSent));
   }
 
   /** Closes the connections that are ready. The next requests open new ones. */
@@ -112,6 +114,7 @@ class ServerConnection {
   private client: DriverClient | undefined;
   /** Is aborted when the connection closes, which makes the driver close its sockets. */
   private readonly lifetime = new AbortController();
+  private readonly replicaWaiter: ReplicaWaiter;
   private requestsInFlight = 0;
   /** Closes the connection if no response arrives while requests are in flight. */
   private responseTimeout: Timer | undefined;
@@ -126,7 +129,9 @@ class ServerConnection {
     private readonly timeouts: ResponseTimeouts,
     private readonly timeoutMs: number,
     private readonly onClosed: () => void,
-  ) {}
+  ) {
+    this.replicaWaiter = new ReplicaWaiter((command, args) => this.send(command, args), timeoutMs);
+  }
 
   get isClosed(): boolean {
     return this.closeReason !== undefined;
@@ -145,12 +150,13 @@ class ServerConnection {
     });
   }
 
-  send(command: string, args: CommandArguments): Promise<unknown> {
+  send(command: string, args: CommandArguments, onSent?: OnSent): Promise<unknown> {
     const { client, closeReason } = this;
     if (client === undefined || closeReason !== undefined) {
       return Promise.reject(toNotSentError(closeReason ?? new Error('the connection is not ready')));
     }
     const response = client.send(command, args);
+    onSent?.(this.replicaWaiter.track());
     this.requestsInFlight += 1;
     if (this.requestsInFlight === 1) this.restartResponseTimeout();
     return response.then(command.endsWith('subscribe') ? this.onSubscribed : this.onReply, this.onFailure);

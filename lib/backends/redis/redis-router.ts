@@ -4,8 +4,9 @@ import type { ResponseTimeouts } from '../../utils/response-timeouts.js';
 import type { CommandArguments, RedisDriver } from './drivers/redis-driver.interface.js';
 import { RedisConnectionPool } from './redis-connection-pool.js';
 import { RedisConnector } from './redis-connector.js';
-import type { RedisTransport, RedisTransportListeners } from './redis-transport.interface.js';
+import type { OnSent, RedisTransport, RedisTransportListeners } from './redis-transport.interface.js';
 import { classifyError, createNoPubSubError, findPermissionError, isUnsupportedCommand } from './redis.errors.js';
+import { explainRefusedWait } from './replica-waiter.js';
 import { loadScript, type Script } from './scripts/calls.lua.js';
 import { PERMISSIONS_LUA } from './scripts/permissions.lua.js';
 
@@ -69,11 +70,13 @@ export class RedisRouter implements RedisTransport {
     });
   }
 
-  runScript(keys: readonly string[], args: CommandArguments): Promise<unknown> {
-    const { text, digest } = this.script;
-    return this.sendRouted(keys[0]!, 'evalsha', [digest, keys.length, ...keys, ...args]).catch((error: Error) => {
+  runScript(keys: readonly string[], args: CommandArguments, onSent?: OnSent): Promise<unknown> {
+    const { commandPool, script } = this;
+    const send = (command: string, source: string): Promise<unknown> =>
+      this.sendRouted(keys[0]!, command, [source, keys.length, ...keys, ...args], commandPool, onSent);
+    return send('evalsha', script.digest).catch((error: Error) => {
       if (!error.message.includes('NOSCRIPT')) throw error;
-      return this.sendRouted(keys[0]!, 'eval', [text, keys.length, ...keys, ...args]);
+      return send('eval', script.text);
     });
   }
 
@@ -82,6 +85,11 @@ export class RedisRouter implements RedisTransport {
     const args = [PERMISSIONS_LUA, 1, key, `${keyPrefix}notify:check`, this.isCluster ? 'cluster' : 'standalone'];
     const error = findPermissionError((await this.sendRouted(key, 'eval', args)) as [string, string][]);
     if (error !== undefined) throw error;
+  }
+
+  async verifyWait(keyPrefix: string): Promise<void> {
+    // A WAIT for no standbys returns at once.
+    await this.sendRouted(keyPrefix, 'wait', [0, 1]).catch(explainRefusedWait);
   }
 
   async subscribe(channel: string): Promise<void> {
@@ -103,8 +111,15 @@ export class RedisRouter implements RedisTransport {
     this.subscriberPool.resetReadyConnections();
   }
 
-  async info(): Promise<string> {
-    return (await this.sendRouted('', 'info', [])) as string;
+  async info(primaries: 'any' | 'all'): Promise<string[]> {
+    if (primaries === 'any') return [String(await this.sendRouted('', 'info', []))];
+    const read = async (address: string): Promise<string> =>
+      String(
+        await this.commandPool
+          .send(address, 'info', [])
+          .catch((error: Error) => this.forgetServerAndThrow(address, error)),
+      );
+    return Promise.all((await this.findPrimaries()).map(read));
   }
 
   async *scan(match: string): AsyncIterable<string> {
@@ -169,7 +184,13 @@ export class RedisRouter implements RedisTransport {
    * Sends a command to the server that stores the key, and follows one redirect. If that server is known and connected,
    * the command is passed to the client library synchronously.
    */
-  private sendRouted(key: string, command: string, args: CommandArguments, pool = this.commandPool): Promise<unknown> {
+  private sendRouted(
+    key: string,
+    command: string,
+    args: CommandArguments,
+    pool = this.commandPool,
+    onSent?: OnSent,
+  ): Promise<unknown> {
     // All keys and channels with the same hash tag are on the same server.
     const bucket = key.slice(0, key.indexOf('}'));
     const address = this.addressByBucket.get(bucket);
@@ -179,12 +200,12 @@ export class RedisRouter implements RedisTransport {
       return this.forgetServerAndThrow(server, error);
     };
     const sendTo = (server: string): Promise<unknown> =>
-      pool.send(server, command, args).catch((error: Error) => {
+      pool.send(server, command, args, onSent).catch((error: Error) => {
         const [, redirectType, target] = /^(MOVED|ASK) \d+ (\S+)/.exec(error.message) ?? [];
         if (target === undefined) return fail(server, error);
         if (redirectType === 'MOVED') this.moveBucket(bucket, target);
         else pool.send(target, 'asking', []).catch(() => undefined);
-        return pool.send(target, command, args).catch((cause: Error) => fail(target, cause));
+        return pool.send(target, command, args, onSent).catch((cause: Error) => fail(target, cause));
       });
     return address === undefined ? this.assignRandomPrimary(bucket).then(sendTo) : sendTo(address);
   }

@@ -1,5 +1,14 @@
 import type { CommandArguments } from './drivers/redis-driver.interface.js';
 
+/**
+ * Resolves when this many standbys have what a command has written. Rejects if they do not confirm that in time, or if
+ * the connection of the command has closed. Call it after the reply to the command.
+ */
+export type ConfirmWrite = (minReplicas: number) => Promise<void>;
+
+/** Is called each time that a command is sent, which a redirect repeats. The last call belongs to the reply. */
+export type OnSent = (confirm: ConfirmWrite) => void;
+
 /** The connection of a backend to its servers. Implemented by `RedisRouter`, and by a simulated server in tests. */
 export interface RedisTransport {
   /** Whether keys are spread over several primaries. */
@@ -8,7 +17,7 @@ export interface RedisTransport {
    * Runs the script of `calls.lua.ts`, without retries. If the promise rejects, the script may have run or may still
    * run.
    */
-  runScript(keys: readonly string[], args: CommandArguments): Promise<unknown>;
+  runScript(keys: readonly string[], args: CommandArguments, onSent?: OnSent): Promise<unknown>;
   /**
    * Subscribes to the channel, and resolves when the server has confirmed the subscription. Waits for a response even
    * if the channel is already subscribed. If the server does not respond, the connection is replaced.
@@ -18,8 +27,10 @@ export interface RedisTransport {
   reconnectSubscriber(): void;
   /** Rejects with a LockConfigError if the server of a bucket forbids a command that the script needs. */
   verifyPermissions(keyPrefix: string): Promise<void>;
-  /** Returns the reply of the server to `INFO`. */
-  info(): Promise<string>;
+  /** Rejects with a LockConfigError if the server of a bucket refuses `WAIT`. */
+  verifyWait(keyPrefix: string): Promise<void>;
+  /** Returns the replies to `INFO`, of any one primary or of all. */
+  info(primaries: 'any' | 'all'): Promise<string[]>;
   /** Yields the keys that match the glob pattern. A key may be yielded more than once. */
   scan(match: string): AsyncIterable<string>;
   close(): void;

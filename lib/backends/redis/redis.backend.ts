@@ -22,7 +22,13 @@ import { RedisRouter } from './redis-router.js';
 import type { RedisTransport, RedisTransportListeners } from './redis-transport.interface.js';
 import { isIoredis, resolveOptions, type RedisBackendOptions, type RedisConnection } from './redis.options.js';
 import { sendReservationRequest } from './send-reservation-request.js';
-import { getServerWarnings, NO_INFO_CONSEQUENCE } from './server-warnings.js';
+import {
+  getServerNotes,
+  getServerWarnings,
+  NO_INFO_CONSEQUENCE,
+  NO_PERSISTENCE_WARNING,
+  type ServerExpectations,
+} from './server-warnings.js';
 import { type StoredClaim, toQueueEntry } from './to-queue-entry.js';
 
 /** The length of the random process id. 12 characters contain 72 random bits. */
@@ -43,8 +49,9 @@ interface RedisContext {
  * lost notification only causes a delay, because waiters also poll about once per lease duration and after every
  * reconnect.
  *
- * Limitation: Redis replicates asynchronously, so a lock that was granted just before a failover can be lost. The
- * holder finds out at its next renewal. Fencing tokens keep increasing across a failover.
+ * Limitations: a server without an append-only file forgets its locks when it crashes. Redis also replicates
+ * asynchronously, so without `minReplicas`, a lock that was granted just before a failover can be lost. The holder
+ * finds out at its next renewal. Fencing tokens keep increasing in both cases.
  */
 export class RedisBackend implements LockBackend {
   readonly name = 'redis';
@@ -55,6 +62,8 @@ export class RedisBackend implements LockBackend {
   private readonly needsDriver: boolean;
   private readonly onWarning: (warning: string) => void;
   private readonly reportedWarnings = new Set<string>();
+  private readonly foundNotes = new Set<string>();
+  private readonly expectations: Omit<ServerExpectations, 'isCluster'>;
   private readonly createContext: () => RedisContext;
   private context: RedisContext;
 
@@ -72,17 +81,19 @@ export class RedisBackend implements LockBackend {
       readonly createTransport?: (listeners: RedisTransportListeners) => RedisTransport;
     } = {},
   ) {
-    const { connection, prefix, commandTimeoutMs, onWarning } = resolveOptions(options);
+    const { connection, prefix, commandTimeoutMs, minReplicas, acceptLossOnRestart, onWarning } =
+      resolveOptions(options);
     const { clock = systemClock, random = systemRandom } = dependencies;
     this.onWarning = onWarning;
     this.prefix = prefix;
+    this.expectations = { minReplicas, acceptLossOnRestart };
     this.needsDriver = !('client' in connection);
     this.createContext = () => {
       const processId = random.id().slice(0, PROCESS_ID_LENGTH);
       const listeners: RedisTransportListeners = {
         onMessage: (name, message) => findChannel(context, name)?.onMessage(message),
         onUnsubscribed: (name) => void findChannel(context, name)?.resubscribe(),
-        onCommandConnectionReady: () => void this.checkServer(context),
+        onCommandConnectionReady: () => void this.checkServer(context, 'any'),
       };
       const transport =
         dependencies.createTransport?.(listeners) ??
@@ -90,7 +101,7 @@ export class RedisBackend implements LockBackend {
       const buckets = Array.from({ length: transport.isCluster ? CLUSTER_BUCKET_COUNT : 1 }, (_, index) => {
         const keyPrefix = `${prefix}:{${index}}:`;
         const channel = new RedisChannel(`${keyPrefix}notify:${processId}`, transport);
-        return new RedisBucket(keyPrefix, channel, transport, clock, commandTimeoutMs);
+        return new RedisBucket(keyPrefix, channel, transport, clock, commandTimeoutMs, minReplicas);
       });
       const context: RedisContext = { transport, buckets, processId, isClosed: false };
       return context;
@@ -101,6 +112,10 @@ export class RedisBackend implements LockBackend {
 
   get warnings(): readonly string[] {
     return [...this.reportedWarnings];
+  }
+
+  get notes(): readonly string[] {
+    return [...this.foundNotes];
   }
 
   claim(request: ClaimRequest): BackendClaim {
@@ -142,7 +157,7 @@ export class RedisBackend implements LockBackend {
 
   /** Checks the server now, which updates `warnings`. Rejects if it does not respond, or forbids what locks need. */
   async verify(): Promise<void> {
-    const errors = await this.checkServer(this.context);
+    const errors = await this.checkServer(this.context, 'all');
     if (errors.length > 0) throw errors[0];
   }
 
@@ -164,7 +179,7 @@ export class RedisBackend implements LockBackend {
    * Checks the server settings and the permissions, and reports each new warning to `onWarning`. Returns the errors
    * that would also make locks fail.
    */
-  private async checkServer(context: RedisContext): Promise<unknown[]> {
+  private async checkServer(context: RedisContext, primaries: 'any' | 'all'): Promise<unknown[]> {
     const { channel, keyPrefix } = context.buckets[0]!;
     // Without a warning about a missing permission, the application would start normally and fail at its first lock. In
     // Redis 7, for example, a new ACL user has no access to channels.
@@ -174,8 +189,14 @@ export class RedisBackend implements LockBackend {
       errors.push(error);
       return explainAs(consequence)(error);
     };
+    const expectations = { ...this.expectations, isCluster: transport.isCluster };
+    const judge = (info: string): string[] => {
+      for (const note of getServerNotes(info, expectations)) this.foundNotes.add(note);
+      return getServerWarnings(info, expectations);
+    };
     const warnings = await Promise.all([
-      transport.info().then((info) => getServerWarnings(info, transport.isCluster), explainAs(NO_INFO_CONSEQUENCE)),
+      transport.info(primaries).then((replies) => replies.flatMap(judge), explainAs(NO_INFO_CONSEQUENCE)),
+      expectations.minReplicas === 0 ? [] : transport.verifyWait(keyPrefix).then(() => [], failAs('all locks fail')),
       transport.verifyPermissions(keyPrefix).then(() => [], failAs('locks fail, some only when processes compete')),
       channel.subscribe().then(() => [], failAs('every lock that may wait fails')),
     ]);
@@ -184,6 +205,8 @@ export class RedisBackend implements LockBackend {
     for (const warning of warnings.flat()) {
       if (this.reportedWarnings.has(warning)) continue;
       this.reportedWarnings.add(warning);
+      // A server for development rarely has persistence.
+      if (warning === NO_PERSISTENCE_WARNING && process.env['NODE_ENV'] !== 'production') continue;
       try {
         this.onWarning(warning);
       } catch (error) {

@@ -2,6 +2,8 @@ import type { Cluster, Redis, RedisOptions } from 'ioredis';
 import { DEFAULT_REDIS_PREFIX } from '../../core/contract/default-namespaces.js';
 import { LockConfigError } from '../../errors/lock-config.error.js';
 import {
+  BOOLEAN_RULE,
+  COUNT_RULE,
   createMillisecondsRule,
   FUNCTION_RULE,
   isObject,
@@ -56,6 +58,18 @@ export type RedisBackendOptions = RedisConnection & {
    */
   readonly commandTimeoutMs?: number | undefined;
   /**
+   * How many standby servers must confirm a grant, a renewal or a reservation before it counts, with the command
+   * `WAIT`. A failover to one of those standbys then keeps the lock. Each call takes up to twice the lag of the
+   * standbys longer, and fails with LockBackendError if too few of them confirm it. The lag must stay 250 ms below
+   * `commandTimeoutMs`. Default: 0.
+   */
+  readonly minReplicas?: number | undefined;
+  /**
+   * Accepts that a server with neither an append-only file nor a standby forgets all held locks when it crashes.
+   * Otherwise, `onWarning` reports such a server if NODE_ENV is `production`. Default: false.
+   */
+  readonly acceptLossOnRestart?: boolean | undefined;
+  /**
    * Called once for each server setting that can cause locks to fail or be lost, such as a `maxmemory-policy` that
    * evicts keys. Default: emits a process warning.
    */
@@ -80,6 +94,8 @@ const OPTION_RULES: Record<keyof RedisBackendOptions | ConnectionOption, OptionR
     { advice: 'Braces select the hash slot' },
   ],
   commandTimeoutMs: createMillisecondsRule(10, 60_000),
+  minReplicas: COUNT_RULE,
+  acceptLossOnRestart: BOOLEAN_RULE,
   onWarning: FUNCTION_RULE,
 };
 
@@ -93,9 +109,21 @@ const OPTION_RULES: Record<keyof RedisBackendOptions | ConnectionOption, OptionR
 export function resolveOptions(options: RedisBackendOptions) {
   validateBackendOptions(options, OPTION_RULES, 'RedisBackend', 'url');
   const connection = resolveConnection(options);
-  const { prefix = DEFAULT_REDIS_PREFIX, commandTimeoutMs = 1_000 } = options;
+  const {
+    prefix = DEFAULT_REDIS_PREFIX,
+    commandTimeoutMs = 1_000,
+    minReplicas = 0,
+    acceptLossOnRestart = false,
+  } = options;
   const onWarning = options.onWarning ?? ((warning) => process.emitWarning(warning, 'RedisLockWarning'));
-  return { connection, prefix: `${getKeyPrefix(connection)}${prefix}`, commandTimeoutMs, onWarning };
+  return {
+    connection,
+    prefix: `${getKeyPrefix(connection)}${prefix}`,
+    commandTimeoutMs,
+    minReplicas,
+    acceptLossOnRestart,
+    onWarning,
+  };
 }
 
 function resolveConnection(options: Partial<Record<ConnectionOption, unknown>>): RedisConnection {

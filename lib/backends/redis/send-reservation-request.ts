@@ -8,7 +8,10 @@ type ReservationReply = ['late'] | [applied: 0 | 1] | [applied: 0 | 1, held: 0 |
 /** Translates a request for a reservation into a call of the Lua script. */
 export function sendReservationRequest(bucket: RedisBucket, request: ReservationRequest): Promise<ReservationResponse> {
   const [verb, payload] = toCall(request);
-  return bucket.call(verb, bucket.getQueueKey(request.key), payload, (reply) => toResponse(reply as ReservationReply));
+  // A read and a release need no standbys. A refusal does, for the reason that `isDecision` of a claim gives.
+  const needsConfirmation = (): boolean => request.type !== 'read' && request.ttlMs > 0;
+  const parseReply = (reply: unknown): ReservationResponse => toResponse(reply as ReservationReply);
+  return bucket.call(verb, bucket.getQueueKey(request.key), payload, parseReply, needsConfirmation);
 }
 
 function toCall(request: ReservationRequest): [verb: CallVerb, payload: string] {

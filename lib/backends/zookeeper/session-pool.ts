@@ -79,12 +79,11 @@ export class SessionPool {
       session.end(new Error('the ZooKeeper session was no longer needed'));
   }
 
-  /** @param holdsKey Returns whether a session has a held claim. Such a session is left to expire on the server. */
-  async close(holdsKey: (session: ZooKeeperSession) => boolean): Promise<void> {
+  async close(): Promise<void> {
     const reason = (this.closeReason = createBackendClosedError('zookeeper'));
     this.idleTimer?.cancel();
     await this.pendingOpen?.catch(() => undefined);
-    for (const session of this.sessions) session.end(reason, { keepsSession: holdsKey(session) });
+    for (const session of this.sessions) session.end(reason);
     await Promise.all([...this.sessions].map(({ ended }) => ended));
   }
 

@@ -13,7 +13,6 @@ import type { QueueReaper } from './queue-reaper.js';
 import type { SessionPool } from './session-pool.js';
 import { selectWatchTargets } from './watch-targets.js';
 import { type NodeSpec, ZooKeeperNode } from './zookeeper-node.js';
-import type { ZooKeeperSession } from './zookeeper-session.js';
 
 /** How often a waiting claim polls the queue if its session has no capacity for more watches. */
 const POLL_INTERVAL_MS = 250;
@@ -43,8 +42,6 @@ export class ZooKeeperClaim implements BackendClaim {
    * Whether another client has deleted the claim's node. If so, the claim creates no new node until it is withdrawn.
    */
   private isEvicted = false;
-  /** Whether the last attempt was granted, and no withdrawal has followed. */
-  private isHeld = false;
   /** Whether a watch has been triggered since the last attempt began. */
   private wasNotified = false;
   /** Resolves when the most recent call of `attempt`, `renew` or `withdraw` has finished. */
@@ -80,7 +77,7 @@ export class ZooKeeperClaim implements BackendClaim {
       const { name, sequence, queue, ahead } = position;
       const held = ahead < countHolders(queue);
       const { leaseMs } = node.session;
-      this.isHeld = held;
+      if (held) node.session.holders.add(this);
       this.unwatchAll();
       if (held) return { held, sequence, leaseMs };
       if (!enqueue) {
@@ -101,7 +98,7 @@ export class ZooKeeperClaim implements BackendClaim {
       if (this.queuedRenewal?.result === result) this.queuedRenewal = undefined;
       const node = this.getLiveNode();
       if (this.isEvicted) return 'evicted';
-      if (node?.path === undefined || !this.isHeld) return 'lost';
+      if (node?.path === undefined || !node.session.holders.has(this)) return 'lost';
       const { path, session } = node;
       // If `leaseMs` differs from `this.request.leaseMs`, the claim should expire after `leaseMs`. A node lives as long
       // as its session, which another lock manager may keep open, so a timer has to withdraw the claim.
@@ -112,6 +109,7 @@ export class ZooKeeperClaim implements BackendClaim {
       // locks that are held only briefly. The renewal does not wait for the watch, which needs room in the window.
       this.watchNode(node, path);
       this.isEvicted = !(await session.hasNode(path));
+      if (this.isEvicted) session.holders.delete(this);
       return this.isEvicted ? 'evicted' : 'renewed';
     });
     this.queuedRenewal = { leaseMs, result };
@@ -121,7 +119,7 @@ export class ZooKeeperClaim implements BackendClaim {
   withdraw(): Promise<WithdrawResult> {
     return this.runSerially(async () => {
       const { node, context } = this;
-      this.isHeld = false;
+      node?.session.holders.delete(this);
       // If the backend is closed, the claim counts as withdrawn, because its node is deleted with the session.
       const isBackendClosed = (): boolean => context.sessions.closeReason !== undefined;
       // Only another client can have deleted a node that this claim has created in a session that is still alive.
@@ -141,10 +139,6 @@ export class ZooKeeperClaim implements BackendClaim {
   watch(notify: () => void): () => void {
     this.notify = notify;
     return () => (this.notify = undefined);
-  }
-
-  isHeldIn(session: ZooKeeperSession): boolean {
-    return this.isHeld && !this.isEvicted && this.node?.session === session;
   }
 
   private readonly onWatchTriggered = (): void => {
@@ -197,6 +191,7 @@ export class ZooKeeperClaim implements BackendClaim {
     const { claims, sessions } = this.context;
     this.unwatchAll();
     this.node = undefined;
+    session.holders.delete(this);
     sessions.free(session, this.nodeSpec.pathPrefix.length);
     claims.delete(this.nodeSpec.pathPrefix);
   }

@@ -34,6 +34,8 @@ const READ_PERMISSION = 1;
 export class ZooKeeperSession {
   /** Callbacks that are run once, with the next heartbeat or connection. Failed withdrawals are retried this way. */
   readonly pendingRetries = new Set<() => void>();
+  /** The claims that hold their keys in this session. `ZooKeeperClaim` maintains this set. */
+  readonly holders = new Set<object>();
   /** The total length of the paths of the session's nodes, in bytes. `SessionPool` maintains this value. */
   nodeBytes = 0;
   readonly watches: SessionWatches;
@@ -163,7 +165,7 @@ export class ZooKeeperSession {
   /**
    * Rejects new requests and renewals, and ends the session when all its leases have expired. Renewals bypass the
    * driver, so the leases are still valid if only the driver has stopped working. Ending the session at once would
-   * delete the nodes of locks that still count as held.
+   * lose locks that still count as held.
    */
   private endAfterLeases(reason: Error): void {
     this.closeReason = reason;
@@ -233,16 +235,19 @@ export class ZooKeeperSession {
     await this.rootVerification;
   }
 
-  /** Ends the session in this process, rejects its requests and triggers its watches. */
-  end(reason: Error, options: CloseOptions = {}): void {
+  /**
+   * Ends the session in this process, rejects its requests and triggers its watches. A session that holds a key is left
+   * to expire on the server, because the code of that key may still be running.
+   */
+  end(reason: Error, { immediately = false }: Pick<CloseOptions, 'immediately'> = {}): void {
     if (this.hasEnded) return;
     this.hasEnded = true;
     this.closeReason = reason;
     this.hasConnection = false;
     this.heartbeatTimer?.cancel();
     this.client.rejectAll(reason);
-    const relayClosed = this.relay.close(options);
-    if (options.immediately) this.client.close();
+    const relayClosed = this.relay.close({ immediately, keepsSession: this.holders.size > 0 });
+    if (immediately) this.client.close();
     void relayClosed.then(() => {
       this.client.close();
       this.resolveEnded();

@@ -29,12 +29,14 @@ const NODES_PER_BATCH = 500;
  * claims that block it, and is notified when one of those claims is removed.
  *
  * Claims live as long as the ZooKeeper session of this process, so `leaseMs` has no effect. The lease of every lock is
- * half of the session timeout, which you set with `sessionTimeoutMs`.
+ * half of the session timeout, which you set with `sessionTimeoutMs`. A lock whose lease has expired is lost, but keeps
+ * its key until it is released or the session expires.
  *
  * Limitation: if ZooKeeper is reinstalled or restored from an old snapshot, fencing tokens restart at lower numbers.
  */
 export class ZooKeeperBackend implements LockBackend {
   readonly name = 'zookeeper';
+  readonly hasSessions = true;
   readonly leaseOption: string = "sessionTimeoutMs (up to the servers' maxSessionTimeout)";
   /**
    * This many attempts fill the largest `RequestWindow`. Further attempts would only wait for room, and in a busy
@@ -133,9 +135,9 @@ export class ZooKeeperBackend implements LockBackend {
   async close(): Promise<void> {
     this.isClosed = true;
     // Read the context before the first `await`, because `reopen` may replace it meanwhile.
-    const { claims, queueReaper, sessions } = this.context;
+    const { queueReaper, sessions } = this.context;
     await queueReaper.close();
-    await sessions.close((session) => [...claims.values()].some((claim) => claim.isHeldIn(session)));
+    await sessions.close();
   }
 
   reopen(): void {

@@ -7,7 +7,7 @@ import type { LockLostError } from '../../errors/lock-lost.error.js';
  */
 export const INTERNALS: unique symbol = Symbol.for('nestjs-locked:internals');
 
-/** The fields and methods of a lock that transactions, tracing and leader election use. */
+/** The fields and methods of a lock that transactions, streams, tracing and leader election use. */
 export interface LockInternals {
   /** Whether this lock belongs to a nested call for a key that the calling code already holds. */
   readonly isReentered: boolean;
@@ -24,6 +24,8 @@ export interface LockInternals {
    * already happened. Returns a function that removes the listener.
    */
   onEnd(listener: (loss: LockLostError | undefined) => void): () => void;
+  /** Keeps the key locked, even after `release`, until the returned function is called. Call that function once. */
+  retain(): () => void;
   /** Records the loss and aborts the lock's signal. It does not release the lock. Later calls do nothing. */
   markLost(loss: LockLostError): void;
   /** Makes the call of this lock count as failed with this error, even if its code catches the error. */

@@ -71,7 +71,7 @@ export interface LocalKey {
   /** Whether all callers have finished, and the key is only kept until their `minHoldMs` is over. */
   readonly isIdle: boolean;
   /** The first holder, unless it has released the key. */
-  readonly holder: LocalCaller | undefined;
+  readonly holder: (LocalCaller & { readonly isLost: boolean }) | undefined;
   /** The waiters, in order of arrival. */
   readonly waiters: readonly WaitingLocalCaller[];
 }

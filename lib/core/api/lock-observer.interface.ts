@@ -53,6 +53,8 @@ export interface LockObserver {
   onCallEnded?(call: Call, result: CallResult): void;
   /** Is called for each key that is lost, before its call ends. A key with `minHoldMs` may outlast its call. */
   onLost?(loss: Loss): void;
+  /** The backend has confirmed that it keeps the key of a lost lock until that lock is released. */
+  onKeptAfterLoss?(key: string): void;
   onLeaderFailed?(failure: LeaderFailure): void;
   /** `drainMs` is over, and callers still hold these keys. */
   onOverdue?(keys: readonly string[]): void;

@@ -50,10 +50,19 @@ export interface LockBackend {
   readonly leaseOption?: string;
 
   /**
+   * Whether a claim stays in its queue for as long as a session of this process lives, even without renewals. The core
+   * then goes on calling `renew` after a lease has expired, to learn when the claim is gone. Default: false.
+   */
+  readonly hasSessions?: boolean;
+
+  /**
    * Warnings about settings of the connected servers that may cause lost locks, one sentence each. The list is
    * undefined or empty if there are no warnings.
    */
   readonly warnings?: readonly string[];
+
+  /** Like `warnings`, for what may well be intended. Only the command `check` shows them, and they never fail it. */
+  readonly notes?: readonly string[];
 
   /**
    * How many attempts of one lock manager may be in flight at the same time. Further claims wait in the process until
@@ -110,7 +119,8 @@ export interface LockBackend {
   /**
    * Runs the checks of the server that otherwise run in the background, and resolves when `warnings` is complete.
    * Rejects if the server cannot grant locks, for example because a permission is missing. The command `check` calls
-   * this method. A backend that checks its server before the first request does not need it.
+   * this method, and so does LockModule in production, in the background. A backend that checks its server before
+   * the first request does not need it.
    */
   verify?(): Promise<void>;
 

@@ -110,9 +110,14 @@ export abstract class LockHandle implements Lock, LockInternals {
     return this.released;
   }
 
-  /** Whether the lock is lost, or is released and no longer retained by a nested call. */
-  get hasEnded(): boolean {
-    return this.lossError !== undefined || (this.released && this.retainCount === 0);
+  /** Whether the lock is released, and no longer retained. Until then, its code may be running. */
+  get isFinished(): boolean {
+    return this.released && this.retainCount === 0;
+  }
+
+  /** Whether the lock is lost or finished. */
+  private get hasEnded(): boolean {
+    return this.lossError !== undefined || this.isFinished;
   }
 
   /** Like `remainingMs`, but does not drop to 0 on `release`, because a nested call may retain the lock. */
@@ -190,10 +195,8 @@ export abstract class LockHandle implements Lock, LockInternals {
     return semaphore;
   }
 
-  /**
-   * Keeps the key locked, even after `release`, until the returned function is called. Call that function exactly once.
-   */
   retain(): () => void {
+    if (this.isFinished) return () => undefined;
     this.retainCount += 1;
     return () => {
       this.retainCount -= 1;

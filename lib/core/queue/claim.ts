@@ -10,10 +10,13 @@
  * | acquiring, waiting | releasing | an attempt fails, and will not be retried              | onFailed          |
  * | acquiring, waiting | releasing | `release` is called                                    |                   |
  * | held               | releasing | `release` is called                                    |                   |
- * | held               | releasing | the lease expires, or the claim is revoked or evicted  | onLost (*)        |
+ * | held               | lapsed    | the lease expires while the claim is in use            | onLost, onClosed  |
+ * | held, lapsed       | releasing | the claim is revoked, evicted, not found or abandoned  | onLost            |
+ * | lapsed             | releasing | `release` is called                                    |                   |
  * | releasing          | closed    | the claim has left the queue, or will expire by itself | onClosed          |
  *
- * (*) `onWithdrawalStartedAfterLoss` follows as soon as the withdrawal of the lost claim has started.
+ * A lapsed claim is lost for its callers, but the backend may still have it, and so keep the key for their code.
+ * `onLossHandled` follows each `onLost`, after the withdrawal has started if there is one.
  */
 import type { LossReason } from '../../errors/lock-lost.error.js';
 import { isLockError } from '../../errors/lock.error.js';
@@ -36,13 +39,14 @@ import { type BackendCall, CALL_TIMEOUT_MS, callWithTimeout } from '../runtime/b
 import type { Runtime } from '../runtime/runtime.js';
 import { getLeaseDeadline, Lease } from './lease.js';
 
-type ClaimState = 'acquiring' | 'waiting' | 'held' | 'releasing' | 'closed';
+type ClaimState = 'acquiring' | 'waiting' | 'held' | 'lapsed' | 'releasing' | 'closed';
 
 /** The states that may follow each state. */
 const TRANSITIONS: Readonly<Record<ClaimState, readonly ClaimState[]>> = {
   acquiring: ['held', 'waiting', 'releasing'],
   waiting: ['held', 'waiting', 'releasing'],
-  held: ['releasing'],
+  held: ['lapsed', 'releasing'],
+  lapsed: ['releasing'],
   releasing: ['closed'],
   closed: [],
 };
@@ -65,9 +69,9 @@ export interface ClaimListener<C> {
   onFailed(claim: C, error: unknown): void;
   /** The claim no longer holds the key. Called before the claim is withdrawn from the backend. */
   onLost(claim: C, reason: LossReason): void;
-  /** The withdrawal of a lost claim has started, so a new claim will reach the backend after the withdrawal. */
-  onWithdrawalStartedAfterLoss(): void;
-  /** The claim sends no more requests. Called exactly once. */
+  /** Any withdrawal of the lost claim has started, so a new claim will reach the backend after the withdrawal. */
+  onLossHandled(): void;
+  /** The claim needs no more attention: it is closed, or lapsed and may never be released. Called exactly once. */
   onClosed(): void;
 }
 
@@ -106,6 +110,8 @@ export abstract class Claim implements BackendCall<ClaimStatus> {
   readonly lease: Lease;
   /** This field is abstract, so that the listener's `claim` parameter is typed as the subclass. */
   protected abstract readonly listener: ClaimListener<this>;
+  /** Whether the code of a caller may still be running under this claim. */
+  protected abstract readonly isInUse: boolean;
 
   private state: ClaimState = 'acquiring';
   private grant: HeldStatus | undefined = undefined;
@@ -124,6 +130,8 @@ export abstract class Claim implements BackendCall<ClaimStatus> {
   private mayBeInBackend = false;
   private consecutiveFailures = 0;
   private failingSince = 0;
+  private hasReportedClose = false;
+  private hasReportedKept = false;
 
   /** @param finalAttempt Whether the first attempt is also the final one. See `isFinalAttempt`. */
   constructor(
@@ -145,6 +153,10 @@ export abstract class Claim implements BackendCall<ClaimStatus> {
 
   get isHeld(): boolean {
     return this.state === 'held';
+  }
+
+  get isLapsed(): boolean {
+    return this.state === 'lapsed';
   }
 
   /** Whether an attempt is in flight, or waits for the semaphore that limits concurrent attempts. */
@@ -214,11 +226,19 @@ export abstract class Claim implements BackendCall<ClaimStatus> {
     this.attempt();
   }
 
-  /** Releases a held claim or cancels a pending one, and withdraws it from the backend. */
+  /**
+   * Releases a held or lapsed claim or cancels a pending one, and withdraws it from the backend. After the close, a
+   * lapsed claim is left to expire.
+   */
   release(onReleased?: ReleaseCallback): void {
     if (this.state === 'held') {
       this.startReleasing();
       this.withdraw(onReleased);
+      return;
+    }
+    if (this.state === 'lapsed' && this.runtime.stage !== 'closed') {
+      this.startReleasing();
+      this.withdraw(() => onReleased?.('not-found'));
       return;
     }
     onReleased?.('not-found');
@@ -229,19 +249,52 @@ export abstract class Claim implements BackendCall<ClaimStatus> {
   }
 
   /**
-   * Reports a held claim as lost, and withdraws it.
+   * Reports a held or lapsed claim as lost, and withdraws it.
    *
    * @param keepLockedUntil If this monotonic time is in the future, the claim is not withdrawn, but expires at that
    * time. A shutdown uses this parameter for running code and for `minHoldMs`, because the process cannot send a
    * withdrawal later. Exception: a claim with an infinite lease is always withdrawn.
    */
   markLost(reason: LossReason, keepLockedUntil?: number): void {
-    if (this.state !== 'held') return;
+    if (this.state !== 'held' && this.state !== 'lapsed') return;
     this.startReleasing();
     this.listener.onLost(this, reason);
     // Even a lost claim is withdrawn, because the backend may still count it as held, or remember its eviction.
     this.withdraw(undefined, keepLockedUntil);
-    this.listener.onWithdrawalStartedAfterLoss();
+    this.listener.onLossHandled();
+  }
+
+  /**
+   * Reports the claim as lost, and leaves it in the backend while it is in use. Only this process knows that the lease
+   * has ended, so a withdrawal could hand on a key that the backend would have kept.
+   */
+  onLeaseExpired(): void {
+    const { lease, runtime } = this;
+    if (this.state === 'held' && !this.isInUse) return this.markLost('lease-expired');
+    if (this.state === 'held') {
+      this.transition('lapsed');
+      this.listener.onLost(this, 'lease-expired');
+      this.reportClose();
+      this.listener.onLossHandled();
+    }
+    // The listeners of the loss may have released the claim.
+    if (this.state !== 'lapsed') return;
+    // With sessions, a renewal prolongs nothing. It only shows whether the claim is gone, which the local callers need
+    // to know. Without sessions, the claim is left to expire.
+    if (runtime.backend.hasSessions === true) lease.start(readClocks(runtime.clock), lease.durationMs);
+    else {
+      lease.stop();
+      this.stopWatching?.();
+    }
+  }
+
+  onRenewed(): void {
+    const { runtime, spec } = this;
+    if (this.state === 'held' && runtime.events.hasListeners)
+      runtime.events.emit({ type: 'renewed', ...this.eventFields });
+    if (this.state !== 'lapsed' || this.hasReportedKept) return;
+    this.hasReportedKept = true;
+    runtime.notify((observer) => observer.onKeptAfterLoss?.(spec.key));
   }
 
   // The next four methods implement BackendCall for attempts, so that an attempt needs no separate object.
@@ -379,6 +432,12 @@ export abstract class Claim implements BackendCall<ClaimStatus> {
   private close(): void {
     this.transition('closed');
     this.runtime.pendingWrites.done();
+    this.reportClose();
+  }
+
+  private reportClose(): void {
+    if (this.hasReportedClose) return;
+    this.hasReportedClose = true;
     this.listener.onClosed();
   }
 

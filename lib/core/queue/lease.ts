@@ -50,13 +50,15 @@ interface LeasedClaim {
   /** `leaseMs` is the duration that each renewal requests. */
   readonly spec: { readonly leaseMs: number };
   readonly eventFields: { readonly key: string; readonly claim: string; readonly operation: string | undefined };
-  /** Called when the lease has expired, or the backend no longer has the claim. */
+  /** Called when the backend no longer has the claim. */
   markLost(reason: LossReason): void;
+  onLeaseExpired(): void;
+  onRenewed(): void;
 }
 
 /**
  * Keeps the lease of a granted claim alive. It renews the lease three times per lease duration, retries a renewal that
- * fails, and marks the claim as lost if the lease expires first.
+ * fails, and tells the claim if the lease expires first.
  */
 export class Lease {
   private grantedMs = Infinity;
@@ -182,7 +184,7 @@ export class Lease {
     const { timers } = this.runtime;
     if (this.timer !== undefined) timers.cancel(this.timer);
     this.timer = timers.set(Math.min(time, this.deadline), false, () => {
-      if (this.hasExpired) this.claim.markLost('lease-expired');
+      if (this.hasExpired) this.claim.onLeaseExpired();
       else this.renew();
     });
   }
@@ -221,17 +223,18 @@ export class Lease {
   private handleRenewResult(sentAt: Instant, result: RenewResult | undefined, error: unknown): void {
     const { claim, runtime } = this;
     const { events } = runtime;
-    if (result === 'lost') claim.markLost('not-found');
-    else if (result === 'evicted') claim.markLost('forced');
-    // A response after the deadline does not restore the lease, because the caller may already have seen the loss.
-    else if (this.hasExpired) claim.markLost('lease-expired');
+    if (result === 'evicted') claim.markLost('forced');
+    // A response after the deadline does not restore the lease, because the caller may already have seen the loss. Nor
+    // does 'lost' then prove that the claim is gone, because a backend may judge by the same clock.
+    else if (this.hasExpired) claim.onLeaseExpired();
+    else if (result === 'lost') claim.markLost('not-found');
     else if (result === 'renewed') {
       this.consecutiveFailures = 0;
       // Responses may arrive out of order, so keep the later start of the lease.
       this.restart(sentAt.monotonic >= this.confirmedAt.monotonic ? sentAt : this.confirmedAt);
       if (sentAt.monotonic < this.suspectSince) this.renewNow();
       else this.suspectSince = -Infinity;
-      if (events.hasListeners) events.emit({ type: 'renewed', ...claim.eventFields });
+      claim.onRenewed();
     } else {
       this.consecutiveFailures += 1;
       this.scheduleRetry(getRetryDelayMs(runtime, this.consecutiveFailures));

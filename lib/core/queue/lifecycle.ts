@@ -235,6 +235,8 @@ export class Lifecycle {
     await this.waitForCalls([...this.earlierCalls, this.latestCalls]);
     runtime.timers.cancel(this.drainTimer);
     runtime.timers.cancel(this.probeTimer);
+    // A lease that has ended unnoticed must lapse first, or its claim would be withdrawn below.
+    runtime.timers.runOverdue();
     runtime.advanceTo('drained');
     // All calls and locks end in one step. Otherwise a rejection or an abort could end a body, and so release its key,
     // although a part of its work is still running.

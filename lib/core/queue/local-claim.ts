@@ -21,6 +21,11 @@ export class LocalClaim extends Claim {
    * lease has expired stays until its body has finished. Only LocalHolders changes this set.
    */
   readonly locks = new SharingSet<LocalLock>();
+  /**
+   * The lost locks from `acquire` that have left `locks`, but are not released. They keep a lapsed claim from being
+   * withdrawn, and leave it to the backend when the next caller may start.
+   */
+  private unreleasedLocks: Set<LocalLock> | undefined = undefined;
   private assignedWaiter: LocalWaiter | undefined = undefined;
   private handOffs = 0;
   private handOffWindowTimer: Timer | undefined = undefined;
@@ -32,6 +37,14 @@ export class LocalClaim extends Claim {
     protected readonly listener: ClaimListener<LocalClaim>,
   ) {
     super(runtime, spec, isFinalAttempt);
+  }
+
+  get isInUse(): boolean {
+    return [...this.locks].some(({ isFinished }) => !isFinished);
+  }
+
+  get hasUnreleasedLocks(): boolean {
+    return (this.unreleasedLocks?.size ?? 0) > 0;
   }
 
   /** The waiter that gets the lock when this claim is granted. */
@@ -60,6 +73,17 @@ export class LocalClaim extends Claim {
     this.assignedWaiter?.setClaim(undefined);
     this.assignedWaiter = waiter;
     waiter?.setClaim(this);
+  }
+
+  /** Removes a lost lock from `locks`. A lapsed claim remembers it until its release. */
+  removeLostLock(lock: LocalLock): void {
+    this.locks.delete(lock);
+    if (this.isLapsed && !lock.isFinished) (this.unreleasedLocks ??= new Set()).add(lock);
+  }
+
+  removeLock(lock: LocalLock): void {
+    this.locks.delete(lock);
+    this.unreleasedLocks?.delete(lock);
   }
 
   recordHandOff(): void {

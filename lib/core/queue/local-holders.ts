@@ -38,7 +38,7 @@ export class LocalHolders implements LockReleaser<LocalClaim> {
 
   /** Whether a caller holds the key, and has not released it. */
   get isInUse(): boolean {
-    return [...this.claims].some(({ locks }) => [...locks].some(({ hasEnded }) => !hasEnded));
+    return [...this.claims].some(({ isInUse }) => isInUse);
   }
 
   /** Returns whether the waiter is blocked by a body in this process that has lost its lock but is still running. */
@@ -70,9 +70,11 @@ export class LocalHolders implements LockReleaser<LocalClaim> {
   abandon(): void {
     const now = this.runtime.clock.now();
     for (const claim of [...this.claims]) {
+      // A lapsed claim expires by itself, unless it lives as long as a session.
+      if (claim.isLapsed && this.runtime.backend.hasSessions !== true) continue;
       let keepLockedUntil = now;
-      for (const { hasEnded, minHoldUntil } of claim.locks)
-        keepLockedUntil = Math.max(keepLockedUntil, minHoldUntil, hasEnded ? now : claim.lease.expiresAt);
+      for (const { isFinished, minHoldUntil } of claim.locks)
+        keepLockedUntil = Math.max(keepLockedUntil, minHoldUntil, isFinished ? now : claim.lease.expiresAt);
       claim.markLost('closed', keepLockedUntil);
     }
   }
@@ -85,8 +87,7 @@ export class LocalHolders implements LockReleaser<LocalClaim> {
   /** Marks the locks of a lost claim as lost. */
   handleLostClaim(claim: LocalClaim, reason: LossReason): void {
     for (const lock of [...claim.locks]) {
-      const keepsBlocking = lock.request.hasBody && !lock.hasEnded && UNINTENDED_LOSSES.includes(reason);
-      if (!keepsBlocking) claim.locks.delete(lock);
+      if (!this.keepsBlocking(lock, reason)) claim.removeLostLock(lock);
       lock.cancelDeferredRelease();
       // A released lock whose `minHoldMs` is not over counts as lost too, because other callers can now get the key
       // early. Exception: in a shutdown, the released lock does not count as lost, because the key stays locked in the
@@ -125,7 +126,7 @@ export class LocalHolders implements LockReleaser<LocalClaim> {
    */
   private removeLock(lock: LocalLock): void {
     const { claim } = lock;
-    claim.locks.delete(lock);
+    claim.removeLock(lock);
     if (claim.locks.size > 0) {
       // Other locks keep the claim, so no request is sent. The lease tells whether this lock was still held.
       lock.resolveRelease(lock.loss === undefined && claim.lease.checkRemainingMs() > 0);
@@ -135,18 +136,32 @@ export class LocalHolders implements LockReleaser<LocalClaim> {
     if (next === undefined) {
       // Release the claim before the dispatch below, so that the backend gets the withdrawal before the next attempt.
       this.removeClaim(claim);
-      claim.release((result) => {
-        const isLost = result === 'not-found' || result === 'forced';
-        // The caller of a deferred release has already been told that the release succeeded.
-        if (isLost && !lock.isReleaseDeferred) this.markLockLost(lock, result);
-        lock.resolveRelease(result === 'released');
-      });
+      if (claim.hasUnreleasedLocks) lock.resolveRelease(false);
+      else this.releaseClaim(lock);
     } else {
       claim.recordHandOff();
       this.grant(claim, next);
       lock.resolveRelease(true);
     }
     this.waiters.dispatch();
+  }
+
+  private releaseClaim(lock: LocalLock): void {
+    lock.claim.release((result) => {
+      const isLost = result === 'not-found' || result === 'forced';
+      // The caller of a deferred release has already been told that the release succeeded.
+      if (isLost && !lock.isReleaseDeferred) this.markLockLost(lock, result);
+      lock.resolveRelease(result === 'released');
+    });
+  }
+
+  /**
+   * Returns whether the callers of this process must wait until a lost lock is released. A lock from `acquire` may
+   * never be released, so it blocks them only while the backend keeps its key anyway.
+   */
+  private keepsBlocking({ claim, isFinished, request }: LocalLock, reason: LossReason): boolean {
+    if (isFinished || !UNINTENDED_LOSSES.includes(reason)) return false;
+    return request.hasBody || (claim.isLapsed && this.runtime.backend.hasSessions === true);
   }
 
   /** Marks a lock as lost, tells the observers, and emits the event `lost`. */

@@ -176,7 +176,7 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
     this.holders.handleLostClaim(claim, reason);
   }
 
-  onWithdrawalStartedAfterLoss(): void {
+  onLossHandled(): void {
     this.dispatch();
   }
 
@@ -206,9 +206,8 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
 
   dequeueForHandOff(claim: LocalClaim): LocalWaiter | undefined {
     const next = this.backlog.size === 0 ? undefined : this.backlog.first;
-    if (next === undefined || this.hasNonFinalPendingClaim || !this.canHandOff(claim, next) || !claim.lease.isHealthy) {
-      return undefined;
-    }
+    if (next === undefined || this.hasNonFinalPendingClaim || !this.canHandOff(claim, next)) return undefined;
+    if (!claim.isHeld || !claim.lease.isHealthy) return undefined;
     this.backlog.delete(next);
     return next;
   }
@@ -452,7 +451,7 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
     if (request.maxHolders !== Infinity || this.options.maxLocalHandOffs === 0 || this.hasNonFinalPendingClaim)
       return undefined;
     const claim = this.lastGrantedClaim;
-    const isCompatible = claim?.maxHolders === Infinity && request.leaseMs <= claim.spec.leaseMs;
+    const isCompatible = claim?.maxHolders === Infinity && claim.isHeld && request.leaseMs <= claim.spec.leaseMs;
     return isCompatible && this.isInHandOffWindow(claim) && claim.lease.isHealthy ? claim : undefined;
   }
 

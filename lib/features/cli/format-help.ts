@@ -2,7 +2,7 @@ import type { Command } from './command.interface.js';
 import { COMMANDS } from './commands/index.js';
 import { COMMON_OPTIONS, OPTIONS } from './options.js';
 
-const FIRST_COLUMN_WIDTH = 20;
+const FIRST_COLUMN_WIDTH = 26;
 
 const URLS = `URLs:
   redis://host:6379   postgres://host/database   mysql://host/database   mongodb://host/database

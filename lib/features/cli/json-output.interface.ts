@@ -58,7 +58,7 @@ export interface RemoveJobOutput {
 export interface CheckOutput {
   readonly checks: readonly {
     readonly name: string;
-    readonly result: 'passed' | 'warning' | 'failed';
+    readonly result: 'passed' | 'note' | 'warning' | 'failed';
     /** Null if the check has passed. */
     readonly message: string | null;
   }[];

@@ -27,6 +27,8 @@ export interface OpenBackendOptions {
   readonly table?: string | undefined;
   readonly database?: string | undefined;
   readonly redisClient?: RedisClientKind | undefined;
+  readonly minReplicas?: number | undefined;
+  readonly acceptLossOnRestart?: boolean | undefined;
   /** See `Command.actsAsApplication`. */
   readonly actsAsApplication?: boolean | undefined;
   /** Is told if the command may see other keys than the application. */
@@ -164,8 +166,13 @@ export async function openBackend(options: OpenBackendOptions): Promise<Target> 
   if (options.database !== undefined && !type.acceptsDatabase) {
     throw new LockConfigError(`--database does not apply to ${scheme}. Remove it.`);
   }
-  if (options.redisClient !== undefined && type.open !== openRedis) {
-    throw new LockConfigError(`--redis-client does not apply to ${scheme}. Remove it.`);
+  const redisOptions = {
+    'redis-client': options.redisClient,
+    'min-replicas': options.minReplicas,
+    'accept-loss-on-restart': options.acceptLossOnRestart,
+  };
+  for (const [name, value] of type.open === openRedis ? [] : Object.entries(redisOptions)) {
+    if (value !== undefined) throw new LockConfigError(`--${name} does not apply to ${scheme}. Remove it.`);
   }
   const address = parseAddress(url, scheme);
   const backend = await type.open(address, namespace && options[namespace.option], options);
@@ -196,13 +203,14 @@ function parseAddress(url: string, scheme: string): Address {
 async function openRedis(
   address: Address,
   prefix: string | undefined,
-  { redisClient, actsAsApplication, printNote }: OpenBackendOptions,
+  { redisClient, minReplicas, acceptLossOnRestart, actsAsApplication, printNote }: OpenBackendOptions,
 ): Promise<LockBackend> {
   const { url } = address;
   const hasIoredis = findDriver('ioredis', 'redis') === 'ioredis';
   const { RedisBackend } = await import('../../backends/redis/index.js');
   // Only the command `check` prints warnings.
-  const open = (connection: RedisConnection) => new RedisBackend({ ...connection, prefix, onWarning: () => undefined });
+  const open = (connection: RedisConnection) =>
+    new RedisBackend({ ...connection, prefix, minReplicas, acceptLossOnRestart, onWarning: () => undefined });
   if (redisClient === 'cluster') return open(await createClusterConnection(address, hasIoredis));
   const backend = open(hasIoredis ? { url } : await createNodeRedisConnection(url));
   if (redisClient === 'standalone') return backend;

@@ -29,6 +29,16 @@ export const OPTIONS = {
   claim: { type: 'string', usage: '--claim NAME', help: 'Release only this holder, named as inspect shows it' },
   yes: { type: 'boolean', short: 'y', usage: '-y, --yes', help: 'Do not ask' },
   strict: { type: 'boolean', usage: '--strict', help: 'Count a warning as a failure' },
+  'min-replicas': {
+    type: 'string',
+    usage: '--min-replicas COUNT',
+    help: 'The option minReplicas of the application, on Redis. Default: 0',
+  },
+  'accept-loss-on-restart': {
+    type: 'boolean',
+    usage: '--accept-loss-on-restart',
+    help: 'Accept a Redis that forgets its locks when it crashes',
+  },
   'fence-table': {
     type: 'string',
     usage: '--fence-table NAME',
@@ -67,6 +77,8 @@ export interface Options {
   readonly yes: boolean;
   readonly strict: boolean;
   readonly fenceTable: string | undefined;
+  readonly minReplicas: number | undefined;
+  readonly acceptLossOnRestart: boolean | undefined;
 }
 
 /** The environment variables that the command line reads. */

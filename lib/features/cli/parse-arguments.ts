@@ -57,6 +57,8 @@ export function parseArguments(argv: readonly string[], env: Environment): Invoc
   if (redisClient !== undefined && redisClient !== 'cluster' && redisClient !== 'standalone') {
     throw createUsageError('--redis-client must be cluster or standalone.');
   }
+  if (!/^\d{1,3}$/.test(values['min-replicas'] ?? '0'))
+    throw createUsageError('--min-replicas must be a whole number.');
   const options: Options = {
     url,
     // An empty variable counts as not set, because deployment templates often define all variables.
@@ -70,6 +72,8 @@ export function parseArguments(argv: readonly string[], env: Environment): Invoc
     yes: values.yes ?? false,
     strict: values.strict ?? false,
     fenceTable: values['fence-table'],
+    minReplicas: values['min-replicas'] === undefined ? undefined : Number(values['min-replicas']),
+    acceptLossOnRestart: values['accept-loss-on-restart'],
   };
   return { command, argument, options };
 }

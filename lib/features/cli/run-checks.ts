@@ -2,6 +2,7 @@ import { randomUUID } from 'node:crypto';
 import { INTERNALS } from '../../core/api/internals.js';
 import { INTERNAL_KEY_PREFIX } from '../../core/api/keys.js';
 import type { Lock } from '../../core/api/lock.interface.js';
+import type { LockBackend } from '../../core/contract/lock-backend.interface.js';
 import type { RecordStore } from '../../core/contract/record-store.interface.js';
 import type { LockManager } from '../../core/lock-manager.js';
 import { LockConfigError } from '../../errors/lock-config.error.js';
@@ -10,7 +11,7 @@ import type { Target } from './open-backend.js';
 
 export interface CheckResult {
   readonly name: string;
-  readonly result: 'passed' | 'warning' | 'failed';
+  readonly result: 'passed' | 'note' | 'warning' | 'failed';
   /** What is wrong, and the remedy. It may come from a driver, so it must be redacted before it is printed. */
   readonly message?: string;
   /** Whether the check failed because the server did not respond. */
@@ -73,7 +74,7 @@ export async function runChecks(
       results.push(toFailure(name, error));
     }
   }
-  return backend.warnings === undefined ? results : [...results, ...checkSettings(backend.warnings, results)];
+  return backend.warnings === undefined ? results : [...results, ...checkSettings(backend, results)];
 }
 
 async function checkRecords(records: RecordStore, name: string): Promise<void> {
@@ -120,12 +121,15 @@ async function connectToMysql(uri: string): Promise<SqlConnection> {
   return { query: (sql, values) => connection.query(sql, values), end: () => connection.end() };
 }
 
-/** Returns a result for each warning of the backend, except for those that repeat the message of a failed check. */
-function checkSettings(warnings: readonly string[], results: readonly CheckResult[]): CheckResult[] {
+/** Returns a result for each warning and note of the backend, except for those that repeat a failed check. */
+function checkSettings({ warnings = [], notes = [] }: LockBackend, results: readonly CheckResult[]): CheckResult[] {
   const name = 'server settings';
   const unreported = warnings.filter((warning) => !results.some(({ message }) => message && warning.includes(message)));
-  if (unreported.length === 0) return [{ name, result: 'passed' }];
-  return unreported.map((message) => ({ name, result: 'warning', message }));
+  const findings = [
+    ...unreported.map((message) => ({ name, result: 'warning', message }) as const),
+    ...notes.map((message) => ({ name, result: 'note', message }) as const),
+  ];
+  return findings.length === 0 ? [{ name, result: 'passed' }] : findings;
 }
 
 function toFailure(name: string, error: unknown): CheckResult {

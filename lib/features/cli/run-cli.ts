@@ -39,7 +39,7 @@ async function runCommand(
   output: Output,
   open: typeof openBackend,
 ): Promise<ExitCode> {
-  const { url, prefix, table, database, redisClient, timeoutMs } = options;
+  const { timeoutMs } = options;
   const timeout = new Timeout(timeoutMs);
   const deadline = performance.now() + SURVEY_SHARE * timeoutMs;
   let locks: LockManager | undefined;
@@ -56,9 +56,7 @@ async function runCommand(
   const printNote = (text: string): void => output.printNote(text);
   try {
     timeout.start();
-    const target = await timeout.race(
-      open({ url, prefix, table, database, redisClient, actsAsApplication: command.actsAsApplication, printNote }),
-    );
+    const target = await timeout.race(open({ ...options, actsAsApplication: command.actsAsApplication, printNote }));
     // Unlike a LockService, a LockManager writes no process report, so the command does not appear as a replica.
     locks = new LockManager({ backend: target.backend, drainMs: 0 });
     const redact = (message: string): string => output.redact(message);

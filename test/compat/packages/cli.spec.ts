@@ -56,7 +56,11 @@ beforeAll(async () => {
   withNodeRedis.installWithoutPeers(tarball, ['redis']);
   withoutDrivers.installWithoutPeers(tarball, []);
   [redis, postgres, zooKeeper] = await Promise.all([
-    stopLater(startRedisServer({ config: { requirepass: 'hunter2', unixsocket: join(full.folder, 'redis.sock') } })),
+    stopLater(
+      startRedisServer({
+        config: { requirepass: 'hunter2', appendonly: 'yes', unixsocket: join(full.folder, 'redis.sock') },
+      }),
+    ),
     stopLater(startPostgres()),
     stopLater(startZooKeeperServer({ config: { maxSessionTimeout: 2 * LEASE_MS } })),
   ]);
@@ -199,8 +203,19 @@ describe('the installed command', () => {
     }
   });
 
+  it('passes the options about durability to Redis, and refuses them for other servers', async () => {
+    const { url } = await stopLater(startRedisServer());
+    expect(await check(['--strict', '--url', url])).toEqual({
+      code: 1,
+      problems: [expect.stringMatching(/appendonly/)],
+    });
+    expect(await check(['--strict', '--url', url, '--accept-loss-on-restart'])).toEqual({ code: 0, problems: [] });
+    expect((await run(['check', '--url', url, '--min-replicas', '1'])).all).toContain('fewer standbys');
+    expect(await run(['check', '--url', postgres.url, '--min-replicas', '1'])).toMatchObject({ code: 2 });
+  });
+
   it('warns about a Redis that evicts keys, and fails for a missing permission', async () => {
-    const config = { maxmemory: '100mb', 'maxmemory-policy': 'allkeys-lru' };
+    const config = { appendonly: 'yes', maxmemory: '100mb', 'maxmemory-policy': 'allkeys-lru' };
     const { url, admin } = await stopLater(startRedisServer({ config }));
     expect(await check(['--url', url])).toEqual({ code: 0, problems: [expect.stringMatching(/^warning.*noeviction/)] });
     expect((await admin.keys('*')).filter((key) => key.includes('check'))).toEqual([]);
@@ -239,7 +254,8 @@ describe('the installed command', () => {
 
   it('uses the kind of Redis client that it is asked for, or says that it cannot know', async () => {
     const cluster = await startRedisCluster(1);
-    const { url } = cluster.nodes[0]!;
+    const { url, admin } = cluster.nodes[0]!;
+    await admin.config('SET', 'appendonly', 'yes');
     const connections = { standalone: { url }, cluster: { client: new Cluster([url], { lazyConnect: true }) } };
     try {
       for (const [kind, connection] of Object.entries(connections)) {

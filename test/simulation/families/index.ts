@@ -2,7 +2,7 @@ import { createCasFamily, createCasReservationsFamily } from './cas.family.js';
 import { createDeploymentsFamily } from './deployments.family.js';
 import { type Family } from './family.js';
 import { createMemoryFamily, createMemoryReservationsFamily } from './memory.family.js';
-import { createRedisFamily, createRedisReservationsFamily } from './redis.family.js';
+import { createRedisFamily, createRedisReservationsFamily, createRedisStandbyFamily } from './redis.family.js';
 import { createZooKeeperFamily } from './zookeeper.family.js';
 
 const lockFamilies = [createMemoryFamily(), createCasFamily(), createRedisFamily(), createZooKeeperFamily()];
@@ -14,4 +14,5 @@ export const families: readonly Family[] = [
   createMemoryReservationsFamily(),
   createCasReservationsFamily(),
   createRedisReservationsFamily(),
+  createRedisStandbyFamily(),
 ];

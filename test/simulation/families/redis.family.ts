@@ -2,10 +2,11 @@ import { RedisBackend } from '../../../lib/backends/redis/index.js';
 import { loadScript } from '../../../lib/backends/redis/scripts/calls.lua.js';
 import { type SimulationContext } from '../world/simulation-context.js';
 import { type Network } from '../world/network.js';
+import { LaggingStandby } from '../redis/lagging-standby.js';
 import { RedisConnections, type NetworkLink } from '../redis/redis-connections.js';
 import { RedisServer } from '../redis/redis-server.js';
 import { type Family, type Store } from './family.js';
-import { COMMON_FAULTS } from '../history.js';
+import { COMMON_FAULTS, type Fault } from '../history.js';
 
 /** Faults of the server. A run has one kind only, because tokens rise over a failover only while the clocks agree. */
 const SERVER_FAULTS = ['none', 'epoch', 'failover', 'clock', 'scripts'] as const;
@@ -32,8 +33,19 @@ export function createRedisReservationsFamily(script?: string): Family {
   return { ...createRedisFamily(script), name: 'redis-reservations', reservations: { maxLateMs: 1 } };
 }
 
+/** The Redis family with `minReplicas`. A standby lags and takes over, and no oracle excuses that as a loss of data. */
+export function createRedisStandbyFamily(): Family {
+  return {
+    ...createRedisFamily(),
+    name: 'redis-standby',
+    faults: [...COMMON_FAULTS, 'standby lagging', 'standby promoted'],
+    open: (context) => new SimulatedRedis(context, loadScript({ cluster: false }).text, { hasStandby: true }),
+  };
+}
+
 class SimulatedRedis implements Store {
   private readonly server: RedisServer;
+  private readonly standby: LaggingStandby | undefined;
   /** Functions that break the connections of each client, as soon as its process runs. */
   private readonly clients: (() => void)[] = [];
   private readonly serverFault: (typeof SERVER_FAULTS)[number];
@@ -43,6 +55,7 @@ class SimulatedRedis implements Store {
   constructor(
     private readonly context: SimulationContext,
     script: string,
+    { hasStandby = false } = {},
   ) {
     this.serverFault = context.rng.oneOf(...SERVER_FAULTS);
     const clock = (): number => 1_800_000_000_000 + context.simulation.time + this.clockIsAheadMs;
@@ -51,20 +64,23 @@ class SimulatedRedis implements Store {
     this.server = new RedisServer(clock, script, (error) =>
       context.history.record('unexpectedError', { text: String(error) }),
     );
+    this.standby = hasStandby ? new LaggingStandby(context, this.server) : undefined;
   }
 
   connect({ machine: clock, network, random }: Parameters<Store['connect']>[0]): RedisBackend {
     const link = this.createLink(network);
     const createTransport = (listeners: ConstructorParameters<typeof RedisConnections>[3]): RedisConnections => {
-      const connections = new RedisConnections(this.server, clock, link, listeners);
+      const connections = new RedisConnections(this.server, clock, link, listeners, this.standby);
       this.clients.push(() => clock.whenAwake(() => connections.breakConnections()));
       return connections;
     };
-    return new RedisBackend({ url: 'redis://simulated' }, { clock, random, createTransport });
+    const minReplicas = this.standby === undefined ? 0 : 1;
+    return new RedisBackend({ url: 'redis://simulated', minReplicas }, { clock, random, createTransport });
   }
 
   injectFault(): void {
     const { rng, history, simulation } = this.context;
+    if (this.standby !== undefined) return this.replaceServer('standby promoted', () => this.server.failOver());
     if (this.serverFault === 'clock') {
       this.clockIsAheadMs += rng.oneOf(-2_000, -200, 200, 2_000);
       history.record('fault', { fault: 'server clock set' });
@@ -96,7 +112,7 @@ class SimulatedRedis implements Store {
   }
 
   /** Applies a failover or a restart, which breaks all connections. For up to 300 ms, no server accepts new ones. */
-  private replaceServer(fault: 'failover' | 'restarted empty', how: () => void): void {
+  private replaceServer(fault: Fault, how: () => void): void {
     const { rng, history, simulation } = this.context;
     how();
     this.downUntil = simulation.time + rng.oneOf(0, 50, 300);

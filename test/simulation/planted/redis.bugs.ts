@@ -1,9 +1,10 @@
+import { ReplicaWaiter } from '../../../lib/backends/redis/replica-waiter.js';
 import { loadScript } from '../../../lib/backends/redis/scripts/calls.lua.js';
 import { type Family } from '../families/family.js';
-import { createRedisFamily } from '../families/redis.family.js';
-import { type PlantedBug } from './planted-bug.js';
+import { createRedisFamily, createRedisStandbyFamily } from '../families/redis.family.js';
+import { type PlantedBug, replaceMethod } from './planted-bug.js';
 
-/** Bugs in the Lua scripts. */
+/** Bugs in the Lua scripts, and in the use of WAIT. */
 export const redisBugs: readonly PlantedBug[] = [
   {
     name: 'Redis: sequences count from the latest one and not from the clock, so they fall after a failover',
@@ -35,6 +36,12 @@ export const redisBugs: readonly PlantedBug[] = [
     name: 'Redis: a thin lock loses its lease when another claim waits for it',
     caughtBy: 'mutual exclusion',
     family: withBug([`-(nowMs + remainingMs), '~' .. claim)`, `-(nowMs + 1), '~' .. claim)`]),
+  },
+  {
+    name: 'Redis: a write counts without its WAIT',
+    caughtBy: 'mutual exclusion',
+    family: createRedisStandbyFamily(),
+    plant: () => replaceMethod(ReplicaWaiter.prototype, 'wait', () => async () => undefined),
   },
 ];
 

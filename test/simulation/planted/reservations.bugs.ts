@@ -49,6 +49,7 @@ export const reservationsBugs: readonly PlantedBug[] = [
   {
     name: 'the claim of a run is handed off to a local waiter, past the reservation',
     caughtBy: 'reservations',
+    firstSeed: 299,
     family: createMemoryReservationsFamily(),
     plant: () =>
       replaceMethod(LocalQueue.prototype, 'canHandOff', (canHandOff) => {

@@ -1,9 +1,12 @@
 import { type Clock } from '../../../lib/backends/index.js';
 import {
+  type OnSent,
   type RedisTransport,
   type RedisTransportListeners,
 } from '../../../lib/backends/redis/redis-transport.interface.js';
+import { ReplicaWaiter } from '../../../lib/backends/redis/replica-waiter.js';
 import { type Delivery, OrderedChannel } from '../world/network.js';
+import { type LaggingStandby } from './lagging-standby.js';
 import { type RedisServer, type Subscriber } from './redis-server.js';
 
 /** Transports requests and messages. `open`: whether the server can be reached now. */
@@ -15,6 +18,15 @@ export interface NetworkLink {
 
 const RECONNECT_AFTER_MS = 50;
 const COMMAND_TIMEOUT_MS = 1_000;
+
+/** What both ends know about one socket. A reconnect begins a new one. */
+interface Socket {
+  readonly replicaWaiter: ReplicaWaiter;
+  /** The replication offset of the socket's last write. */
+  offset: number;
+  /** A WAIT, which blocks all later commands of the socket. */
+  blockedBy: Promise<number> | undefined;
+}
 
 /** One connection. When it fails, all pending requests fail with it, and it connects again. */
 class Connection {
@@ -34,10 +46,18 @@ class Connection {
   }
 
   /** Sends a request. Rejects when the connection fails, or after `COMMAND_TIMEOUT_MS`. */
-  async request<T>(execute: () => Promise<T>): Promise<T> {
+  async request<T>(execute: (order: OrderedChannel) => Promise<T>, onSent?: () => void): Promise<T> {
     await this.ready();
-    const { order, inFlight } = this;
+    const { order } = this;
+    onSent?.();
+    return this.send(order, () => execute(order));
+  }
+
+  /** Sends a request on the socket of `order`, and never on a later one. */
+  send<T>(order: OrderedChannel, execute: () => Promise<T>): Promise<T> {
+    const { inFlight } = this;
     return new Promise<T>((resolve, reject) => {
+      if (order !== this.order) return reject(new Error('connection reset'));
       inFlight.add(reject);
       const silence = this.clock.setTimeout(() => this.fail(order, new Error('no answer')), COMMAND_TIMEOUT_MS);
       this.link
@@ -102,6 +122,7 @@ export class RedisConnections implements RedisTransport {
   readonly isCluster = false;
   private readonly commands: Connection;
   private readonly messages: Connection;
+  private readonly sockets = new WeakMap<OrderedChannel, Socket>();
   private subscriber: Subscriber | undefined;
   /** The channel that was subscribed last, and is the only one. */
   private channel: string | undefined;
@@ -111,6 +132,7 @@ export class RedisConnections implements RedisTransport {
     private readonly clock: Clock,
     private readonly link: NetworkLink,
     private readonly listeners: RedisTransportListeners,
+    private readonly standby?: LaggingStandby,
   ) {
     this.commands = new Connection(clock, link, listeners.onCommandConnectionReady, () => undefined);
     this.messages = new Connection(
@@ -121,12 +143,12 @@ export class RedisConnections implements RedisTransport {
     );
   }
 
-  async runScript(keys: readonly string[], args: readonly (string | number)[]): Promise<unknown> {
+  async runScript(keys: readonly string[], args: readonly (string | number)[], onSent?: OnSent): Promise<unknown> {
     try {
-      return await this.request(this.commands, () => this.server.runCached(keys, args));
+      return await this.request(this.commands, () => this.server.runCached(keys, args), onSent);
     } catch (error) {
       if (!(error as Error).message.startsWith('NOSCRIPT')) throw error;
-      return this.request(this.commands, () => this.server.run(keys, args));
+      return this.request(this.commands, () => this.server.run(keys, args), onSent);
     }
   }
 
@@ -143,8 +165,10 @@ export class RedisConnections implements RedisTransport {
 
   async verifyPermissions(): Promise<void> {}
 
-  async info(): Promise<string> {
-    return '';
+  async verifyWait(): Promise<void> {}
+
+  async info(): Promise<string[]> {
+    return [];
   }
 
   async *scan(match: string): AsyncIterable<string> {
@@ -166,12 +190,37 @@ export class RedisConnections implements RedisTransport {
   }
 
   /** Sends a request to the present primary. The next primary does not execute it. */
-  private request<T>(connection: Connection, execute: () => T): Promise<T> {
-    const { generation } = this.server;
-    return connection.request(async () => {
-      if (this.server.generation !== generation) throw new Error('connection reset');
-      return execute();
-    });
+  private request<T>(connection: Connection, execute: () => T, onSent?: OnSent): Promise<T> {
+    const { server } = this;
+    const { generation } = server;
+    const executeInTurn = async (order: OrderedChannel): Promise<T> => {
+      const socket = this.getSocket(order);
+      if (socket.blockedBy !== undefined) await socket.blockedBy;
+      if (server.generation !== generation) throw new Error('connection reset');
+      const { offset } = server;
+      const reply = execute();
+      if (server.offset === offset) return reply;
+      socket.offset = server.offset;
+      this.standby?.onWrite();
+      return reply;
+    };
+    return connection.request(executeInTurn, () => onSent?.(this.getSocket(connection.order).replicaWaiter.track()));
+  }
+
+  private getSocket(order: OrderedChannel): Socket {
+    const known = this.sockets.get(order);
+    if (known !== undefined) return known;
+    const wait = (timeoutMs: number): Promise<number> => {
+      const count = this.standby?.wait(socket.offset, timeoutMs) ?? Promise.resolve(0);
+      return (socket.blockedBy = count.finally(() => (socket.blockedBy = undefined)));
+    };
+    const replicaWaiter = new ReplicaWaiter(
+      (_, [, timeoutMs]) => this.commands.send(order, () => wait(Number(timeoutMs))),
+      COMMAND_TIMEOUT_MS,
+    );
+    const socket: Socket = { replicaWaiter, offset: 0, blockedBy: undefined };
+    this.sockets.set(order, socket);
+    return socket;
   }
 
   private listen(): void {

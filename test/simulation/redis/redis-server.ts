@@ -5,12 +5,16 @@ import { Table } from './lua-runtime.js';
 /** Receives the messages of one connection. */
 export type Subscriber = (channel: string, message: string) => void;
 
+const WRITE_COMMANDS = ['SET', 'RENAME', 'DEL', 'PEXPIRE', 'ZADD', 'ZREM'];
+
 const compiled = new Map<string, Script>();
 
 /** A Redis server: its data, its clock, its script cache and its subscriptions. */
 export class RedisServer {
   /** How many primaries there were before this one. */
   generation = 0;
+  /** The replication offset, which counts the commands that write. */
+  offset = 0;
   private epochs = 0;
   private readonly keyspace = new Keyspace(() => Math.floor(this.clock()));
   private readonly channels = new Map<string, Set<Subscriber>>();
@@ -67,7 +71,13 @@ export class RedisServer {
 
   /** Copies all data to the replica. */
   replicate(): void {
-    this.replica = this.keyspace.copy();
+    this.sendToReplica()();
+  }
+
+  /** Returns a function that gives the replica the data of this moment. */
+  sendToReplica(): () => void {
+    const copy = this.keyspace.copy();
+    return () => void (this.replica = copy);
   }
 
   /**
@@ -101,6 +111,7 @@ export class RedisServer {
 
   private call([name, ...args]: readonly string[]): unknown {
     const command = this.keyspace.commands[name!];
+    if (WRITE_COMMANDS.includes(name!)) this.offset += 1;
     if (command !== undefined) return command(...args);
     const [channel, message] = args;
     if (name === 'INFO') return `role:master\r\nmaster_replid:${this.epochs.toString(16).padStart(40, '0')}\r\n`;

@@ -15,6 +15,7 @@ import { type Machine } from '../kernel/machine.js';
 export class RecordingBackend implements LockBackend {
   readonly name: string;
   readonly records: RecordStore;
+  readonly hasSessions: boolean;
   readonly maxConcurrentAttempts?: number;
   /** Not recorded here, because `Reserver` records the calls that cause these requests. */
   readonly updateReservation?: NonNullable<LockBackend['updateReservation']>;
@@ -27,6 +28,7 @@ export class RecordingBackend implements LockBackend {
   ) {
     this.name = delegate.name;
     this.records = delegate.records;
+    this.hasSessions = delegate.hasSessions === true;
     if (delegate.maxConcurrentAttempts !== undefined) this.maxConcurrentAttempts = delegate.maxConcurrentAttempts;
     if (delegate.updateReservation !== undefined) this.updateReservation = delegate.updateReservation.bind(delegate);
   }

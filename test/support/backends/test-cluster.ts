@@ -28,6 +28,7 @@ export class FaultyNetwork implements LockBackend {
   fault: (call: Call) => Fault = () => 'none';
   /** Whether notifications arrive. */
   notifications = true;
+  hasSessions = false;
   /** Exists only if the real backend has reservations. */
   readonly updateReservation?: (request: ReservationRequest) => Promise<ReservationResponse>;
 

@@ -4,7 +4,7 @@ import { RedisBackend, type RedisBackendOptions, type RedisConnection } from '..
 import { LockManager, type LockManagerOptions } from '../../../lib/core/index.js';
 import { type Clock, systemClock } from '../../../lib/utils/clock.js';
 import { startRedisProxy } from '../proxies/redis-proxy.js';
-import { type TcpProxy } from '../proxies/tcp-proxy.js';
+import { TcpProxy } from '../proxies/tcp-proxy.js';
 import { findFreePort } from '../servers/free-port.js';
 import {
   type RedisConfig,
@@ -21,6 +21,7 @@ interface ManagerOptions extends Partial<Omit<LockManagerOptions, 'backend'>> {
   /** How to connect: as for `RedisBackend`, or a port on this machine. Default: the server of the test. */
   readonly via?: RedisConnection | { readonly port: number };
   readonly commandTimeoutMs?: number;
+  readonly minReplicas?: number;
   /** Whether the manager runs on the `time` of the test instead of the real clock. */
   readonly virtual?: boolean;
   /**
@@ -56,12 +57,13 @@ export class TestRedis {
   manager({
     via = this.server,
     commandTimeoutMs,
+    minReplicas,
     virtual = false,
     backendClock = systemClock,
     ...options
   }: ManagerOptions = {}): LockManager {
     const connection: RedisConnection = 'port' in via ? { url: `redis://127.0.0.1:${via.port}` } : via;
-    const backend = this.backend({ ...connection, commandTimeoutMs }, withRealTurns(backendClock));
+    const backend = this.backend({ ...connection, commandTimeoutMs, minReplicas }, withRealTurns(backendClock));
     if (virtual) this.time.observe(backend);
     const defaults = { drainMs: 500, leaseMs: 60_000, waitMs: 120_000 };
     const manager = new LockManager({ ...defaults, ...options, backend }, virtual ? { clock: this.time.clock } : {});
@@ -130,4 +132,15 @@ export async function startSingleNodeCluster(redis: TestRedis): Promise<RedisSer
 
 export async function untilClusterIsUp({ admin }: RedisServer): Promise<void> {
   await until('all slots have a node', async () => String(await admin.cluster('INFO')).includes('cluster_state:ok'));
+}
+
+/** Starts a standby of the test's server. Returns it with the proxy through which it gets the writes. */
+export async function startStandby(redis: TestRedis): Promise<{ standby: RedisServer; link: TcpProxy }> {
+  await redis.admin.config('SET', 'repl-diskless-sync', 'no');
+  const link = await TcpProxy.start(redis.server.port);
+  redis.cleanups.push(() => link.close());
+  const standby = await redis.startOtherServer({ replicaof: `127.0.0.1 ${link.port}` });
+  await redis.admin.set('ready', '');
+  await until('the standby confirms writes', async () => (await redis.admin.wait(1, 100)) === 1);
+  return { standby, link };
 }

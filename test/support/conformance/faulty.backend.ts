@@ -33,6 +33,7 @@ interface FaultyBackendOptions {
  */
 export class FaultyBackend implements LockBackend {
   readonly name: string;
+  readonly hasSessions: boolean;
   /** The records of the wrapped backend. Their calls get no faults. */
   readonly records: RecordStore;
   /** Exists only if the wrapped backend has reservations. */
@@ -48,6 +49,7 @@ export class FaultyBackend implements LockBackend {
     { plan = noFaults, clock = systemClock }: FaultyBackendOptions = {},
   ) {
     this.name = backend.name;
+    this.hasSessions = backend.hasSessions === true;
     this.records = backend.records;
     this.plan = plan;
     this.clock = clock;

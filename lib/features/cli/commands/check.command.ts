@@ -3,12 +3,12 @@ import { ExitCode } from '../exit-code.js';
 import type { CheckOutput } from '../json-output.interface.js';
 import { type CheckResult, runChecks } from '../run-checks.js';
 
-const RESULT_COLORS = { passed: 'green', warning: 'yellow', failed: 'red' } as const;
+const RESULT_COLORS = { passed: 'green', note: 'dim', warning: 'yellow', failed: 'red' } as const;
 
 export const checkCommand: Command<CheckOutput> = {
   name: 'check',
   summary: 'Check that the server is set up for locks, for example before a deploy',
-  options: ['strict', 'fence-table'],
+  options: ['strict', 'fence-table', 'min-replicas', 'accept-loss-on-restart'],
   actsAsApplication: true,
 
   async run({ target, locks, options: { url, fenceTable, strict } }) {

@@ -124,6 +124,8 @@ export interface HoldingCaller {
    */
   readonly hasBody: boolean;
   readonly isLeader: boolean;
+  /** Is set if the caller has lost the lock, and has not released it. */
+  readonly isLost?: true;
 }
 
 /** A term as the leader that has ended with an error after `ledMs`, `agoMs` before the report was written. */

@@ -290,7 +290,8 @@ export class ProcessReporter implements LockObserver {
       const { operation, hasBody, isLeader } = holder.request;
       const list = waiters.length > 0 || refusedKeys.has(key) ? contended : isLeader ? leaders : others;
       if (list !== contended && list.length === MAX_ENTRIES) continue;
-      list.push({ key, operation, heldMs: Math.round(now - holder.since), hasBody, isLeader });
+      const heldMs = Math.round(now - holder.since);
+      list.push({ key, operation, heldMs, hasBody, isLeader, ...(holder.isLost && { isLost: true }) });
     }
     const getPriority = ({ heldKeys, isLeaderCandidate }: WaitingCaller): number =>
       heldKeys.length > 0 ? 2 : Number(!isLeaderCandidate);

@@ -26,6 +26,19 @@ class World {
   }
 }
 
+describe('the lock of a process whose renewal has waited for a stalled store', () => {
+  it('is not removed by that renewal, although the lease has ended', async () => {
+    const world = new World();
+    const holder = world.claim();
+    await holder.attempt({ enqueue: true });
+    await world.clock.advance(1.5 * LEASE);
+    expect(await holder.renew(LEASE)).toBe('lost');
+    expect(await world.try()).toBe(false);
+    await holder.withdraw();
+    expect(await world.try()).toBe(true);
+  });
+});
+
 describe('the lock of a process that crashed', () => {
   it('goes to a process that asks once after two leases, and not before', async () => {
     const world = new World();

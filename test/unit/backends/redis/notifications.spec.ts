@@ -28,13 +28,14 @@ describe('a claim on Redis', () => {
       subscribe: async () => undefined,
       reconnectSubscriber: () => undefined,
       verifyPermissions: async () => undefined,
-      info: async () => '',
+      verifyWait: async () => undefined,
+      info: async () => [],
       async *scan() {},
       close: () => undefined,
     };
     channel = new RedisChannel('notify', connection);
     await channel.subscribe();
-    const bucket = new RedisBucket('nestjs-locked:{0}:', channel, connection, systemClock, 1_000);
+    const bucket = new RedisBucket('nestjs-locked:{0}:', channel, connection, systemClock, 1_000, 0);
     claim = new RedisClaim(bucket, { key: 'a', id: 'id', maxHolders: 1, leaseMs: 1_000 }, 'node');
     claim.watch((status) => void notifications.push(status));
   });

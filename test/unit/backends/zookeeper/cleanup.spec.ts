@@ -106,7 +106,7 @@ it('the close leaves a session with a held claim to expire, and does not wait fo
   await other.close();
 });
 
-it('a session whose driver has stopped responding keeps its nodes until their leases have expired', async () => {
+it('a session whose driver has stopped responding is left to expire, well after its leases', async () => {
   const [stuck, other] = [zooKeeper.connect(), zooKeeper.connect()];
   const request = { key: 'a', maxHolders: 1, leaseMs: 1_000 };
   const holder = stuck.claim({ ...request, id: 'holder' });
@@ -128,7 +128,8 @@ it('a session whose driver has stopped responding keeps its nodes until their le
   }
   const grantedAt = zooKeeper.now;
   await Promise.all([stuck.close(), other.close()]);
-  expect([isGrantedToOther, heldUntil > 0, grantedAt >= heldUntil]).toEqual([true, true, true]);
+  expect([isGrantedToOther, heldUntil > 0]).toEqual([true, true]);
+  expect(grantedAt).toBeGreaterThan(heldUntil + SESSION_MS / 2);
 });
 
 async function lockOnce(backend: LockBackend, key: string): Promise<void> {

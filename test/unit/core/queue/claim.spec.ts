@@ -13,12 +13,13 @@ const GRANT: ClaimStatus = { held: true, sequence: 1n, leaseMs: 10_000 };
 /** Records the names of its events. */
 class RecordingClaim extends Claim {
   readonly events: string[] = [];
+  protected readonly isInUse = true;
   protected readonly listener: ClaimListener<RecordingClaim> = {
     onGranted: () => this.events.push('onGranted'),
     onRefused: () => this.events.push('onRefused'),
     onFailed: () => this.events.push('onFailed'),
     onLost: () => this.events.push('onLost'),
-    onWithdrawalStartedAfterLoss: () => this.events.push('onWithdrawalStartedAfterLoss'),
+    onLossHandled: () => this.events.push('onLossHandled'),
     onClosed: () => this.events.push('onClosed'),
   };
 }
@@ -52,7 +53,7 @@ describe('a claim', () => {
     const claim = startClaim(new MemoryBackend(), '1');
     claim.markLost('max-hold');
     claim.markLost('max-hold');
-    expect(claim.events).toEqual(['onGranted', 'onLost', 'onClosed', 'onWithdrawalStartedAfterLoss']);
+    expect(claim.events).toEqual(['onGranted', 'onLost', 'onClosed', 'onLossHandled']);
   });
 
   it('stops after a permanent error', () => {

@@ -88,7 +88,7 @@ describe('a crowd', () => {
       const writer = trackPromise(locks.acquire('a'));
       network.fault = (call) => (call === 'renew' ? 'not sent' : 'none');
       world.clock.stall(1_500);
-      await world.clock.advance(100);
+      await world.clock.advance(500);
       expect(lost).toBe(2_000);
       expect(writer.value?.held).toBe(true);
     },

@@ -1,15 +1,18 @@
 import { PassThrough } from 'node:stream';
 import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
-import { LockConfigError, LockManager } from 'nestjs-locked';
+import { Logger } from '@nestjs/common';
+import { LockConfigError, LockManager, LockService } from 'nestjs-locked';
 import { MemoryBackend } from 'nestjs-locked/memory';
+import { INTERNALS } from '../../../../lib/core/api/internals.js';
 import type { OpenBackendOptions } from '../../../../lib/features/cli/open-backend.js';
 import type { Environment } from '../../../../lib/features/cli/options.js';
 import { runCli } from '../../../../lib/features/cli/run-cli.js';
 import { serializeReport } from '../../../../lib/features/diagnostics/reports/process-report.js';
+import { POLL_INTERVAL_MS, ProcessReporter } from '../../../../lib/features/diagnostics/reports/process-reporter.js';
 import type { JobRecord } from '../../../../lib/features/jobs/records/job-record.js';
 import { VERSION } from '../../../../lib/utils/version.js';
-import { advanceSeconds, freezeTime } from '../../../support/applications/apps.js';
-import { trackPromise } from '../../../support/backends/test-cluster.js';
+import { advanceSeconds, freezeTime, until } from '../../../support/applications/apps.js';
+import { FaultyNetwork, trackPromise } from '../../../support/backends/test-cluster.js';
 import { calls, process as createProcess } from '../diagnostics/survey/snapshots.js';
 
 const URL = 'redis://app:hunter%402@db:6379';
@@ -401,6 +404,36 @@ it.each([
   for (const command of ['list', 'jobs']) expect(await run([command])).toMatchObject({ code: 0 });
   expect(spy).not.toHaveBeenCalled();
   expect(await run(['status'])).toMatchObject({ code: row.code, stdout: expect.stringMatching(row.text) });
+});
+
+it('status names the holder of a lost lock that keeps its key, whose process warns once', async () => {
+  const warn = jest.spyOn(Logger.prototype, 'warn').mockImplementation(() => undefined);
+  backend = new MemoryBackend({ expires: true });
+  const network = Object.assign(new FaultyNetwork(backend), { hasSessions: true });
+  const holder = new LockService({ backend: network, drainMs: 0 });
+  const other = new LockManager({ backend, drainMs: 0 });
+  const lock = await holder.acquire('order:7', { operation: 'Orders.pay' });
+  void other.acquire('order:7', { waitMs: Infinity }).catch(() => undefined);
+  network.fault = () => 'reply lost';
+  await advanceSeconds(10);
+  network.fault = () => 'none';
+  // The reporter of the service polls on the real clock.
+  const reporter = new ProcessReporter(holder[INTERNALS]);
+  const polling = setInterval(() => reporter.poll(), POLL_INTERVAL_MS);
+  await advanceSeconds(60);
+
+  const { code, stdout } = await run(['status']);
+  expect(stdout.replace(/\s+/g, ' ')).toMatch(
+    /Orders\.pay.+order:7.+It has lost the lock, but the server keeps the key/,
+  );
+  expect(code).toBe(1);
+  const getWarnings = () => warn.mock.calls.flat().filter((text) => String(text).includes('the server keeps'));
+  await until(() => getWarnings().length > 0);
+  expect(getWarnings()).toEqual([expect.stringContaining('order:7')]);
+  clearInterval(polling);
+  await lock.release();
+  await Promise.all([holder.close(), other.close(), advanceSeconds(5)]);
+  warn.mockRestore();
 });
 
 it('check fails for a failed check, and for a warning only with --strict', async () => {

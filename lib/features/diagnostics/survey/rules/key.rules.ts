@@ -30,8 +30,9 @@ interface BlockingHold extends LongHold {
 }
 
 /**
- * Finds the long holds that hold up callers, and names the worst one of each operation. A hold is a warning if it is
- * the main cause of timeouts, or has blocked others for `BLOCKING_WARNING_MS`. Otherwise it is a notice.
+ * Finds the long holds that hold up callers, and names the worst one of each operation. A hold is a warning if its lock
+ * is lost, if it is the main cause of timeouts, or if it has blocked others for `BLOCKING_WARNING_MS`. Otherwise it is
+ * a notice.
  */
 export function detectLongHolds(snapshot: Snapshot): readonly Problem[] {
   const refusalsByKey = sumRefusals(snapshot.operations);
@@ -39,11 +40,13 @@ export function detectLongHolds(snapshot: Snapshot): readonly Problem[] {
   for (const queue of snapshot.queues) {
     const refusals = refusalsByKey.get(queue.key);
     const hold = findLongHold(snapshot, queue);
-    const effect = hold && describeEffect(snapshot, hold, refusals);
+    const isLost = hold?.reported?.isLost === true;
+    const effect = hold && (describeEffect(snapshot, hold, refusals) ?? (isLost ? 'and blocks it' : undefined));
     if (hold === undefined || effect === undefined) continue;
     // Timeouts from before the hold are not its fault.
     const hasTimeouts = (refusals?.lastTimeoutAgoMs ?? Infinity) < Math.min(hold.heldMs, FAILED_CALLS_WARNING_MS);
     const mayHang =
+      isLost ||
       (hasTimeouts && isMainCauseOfTimeouts(snapshot, queue.key)) ||
       getBlockingMs(snapshot, hold, refusals) >= BLOCKING_WARNING_MS;
     const holds = holdsByOperation.get(getOperation(hold)) ?? [];
@@ -125,24 +128,29 @@ function describeLongHold({ now, processes }: Snapshot, hold: BlockingHold, othe
   const { effect, hasTimeouts, heldMs, mayHang, queue, reported } = hold;
   const holder = formatCaller(getOperation(hold), queue.holderProcesses[0], processes);
   const [key, duration] = [formatAsCode(queue.key), formatDuration(heldMs)];
-  const facts = { since: now - heldMs, keys: [queue.key], isHanging: mayHang && !reported?.isLeader };
+  const facts = { since: now - heldMs, keys: [queue.key], isHanging: mayHang && !isLeading(reported) };
   const sentence =
     reported?.hasBody === false
       ? `${holder} acquired ${key} ${duration} ago and has not released it, ${effect}.`
       : `${holder} has held ${key} for ${duration}, ${effect}.`;
+  const lossText = reported?.isLost ? ' It has lost the lock, but the server keeps the key for it.' : '';
   const othersText = otherCount === 0 ? '' : ` Its operation has ${formatCount(otherCount, 'other long hold')}.`;
   const remedy = getRemedy(reported, mayHang, hasTimeouts || otherCount > 0);
   return {
     kind: 'long-hold',
     severity: mayHang ? 'warning' : 'notice',
     ...facts,
-    sentence: sentence + othersText,
+    sentence: sentence + lossText + othersText,
     remedy,
   };
 }
 
+function isLeading(holder: ReportedHolder | undefined): boolean {
+  return holder?.isLeader === true && holder.isLost !== true;
+}
+
 function getRemedy(holder: ReportedHolder | undefined, mayHang: boolean, isSlow: boolean): string {
-  if (holder?.isLeader)
+  if (isLeading(holder))
     return 'It is a leader, which keeps its key for as long as it runs. Give the other callers another key.';
   if (!mayHang && isSlow) return 'Look for what these calls wait for, such as a slow service or query.';
   if (!mayHang) return 'No call is failing because of it. If the work takes this long, nothing needs to be done.';

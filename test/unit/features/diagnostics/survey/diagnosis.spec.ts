@@ -340,6 +340,18 @@ describe('the diagnosis', () => {
     expect(ofReservation).toMatchObject({ isHanging: false, remedy: expect.stringContaining('is reserved') });
   });
 
+  it('names a leader that has lost its lock and keeps its key, although no call waits', () => {
+    const holder = { holding: [holds('order:7', 'Orders.lead', { isLeader: true, isLost: true })] };
+    const snapshot = {
+      ...calm,
+      queues: [queue('order:7', { waiters: 0, waitingMs: 0 })],
+      processes: [process('web-1', holder)],
+    };
+    expect(diagnose(snapshot)).toMatchObject([
+      { severity: 'warning', isHanging: true, sentence: expect.stringMatching(/Orders.lead.+has lost the lock/) },
+    ]);
+  });
+
   it('names only the holder that hangs, but each operation that times out behind short holds of one key', () => {
     const canceling = process('web-3', calls('timedOut', 'order:7', 2, { operation: 'Orders.cancel' }));
     const diagnoseHold = (heldMs: number): unknown => {

@@ -1,0 +1,178 @@
+import { describe, expect, it } from '@jest/globals';
+import { type Lock, LockLostError, type RunOptions } from '../../../../lib/core/index.js';
+import {
+  getRetainedState,
+  NO_RETAINED_STATE,
+  TestCluster,
+  trackPromise,
+} from '../../../support/backends/test-cluster.js';
+import { flushPromises } from '../../../support/time/virtual-clock.js';
+
+const LEASE = 1_000;
+
+/** Returns a process whose renewals reach the backend, although it gets no responses. So only it sees the lease end. */
+function setUp({ hasSessions = false } = {}) {
+  const world = new TestCluster();
+  const { locks, network } = world.process({ leaseMs: LEASE, drainMs: 0 });
+  network.hasSessions = hasSessions;
+  const other = world.process({ leaseMs: LEASE, waitMs: Infinity }).locks;
+  const startBody = async (options: RunOptions = {}) => {
+    const [started, ended] = [createDeferred<Lock>(), createDeferred<void>()];
+    const call = trackPromise(
+      locks.run('a', options, (lock) => {
+        started.resolve(lock);
+        return ended.promise;
+      }),
+    );
+    const lock = await started.promise;
+    return { lock, call, end: ended.resolve };
+  };
+  const expireLease = async (lock: Lock): Promise<void> => {
+    network.fault = (call) => (call === 'renew' ? 'reply lost' : 'none');
+    await world.clock.advance(LEASE);
+    network.fault = () => 'none';
+    expect(lock.signal.reason).toMatchObject({ reason: 'lease-expired' });
+  };
+  return { clock: world.clock, locks, network, other, startBody, expireLease, dropQueue: () => world.dropQueue('a') };
+}
+
+function createDeferred<T>(): { promise: Promise<T>; resolve: (value: T) => void } {
+  let resolve!: (value: T) => void;
+  return { promise: new Promise<T>((done) => (resolve = done)), resolve };
+}
+
+describe.each([{ hasSessions: false }, { hasSessions: true }])(
+  'a lease that has ended only in the view of its process (hasSessions: $hasSessions)',
+  (kind) => {
+    it('leaves the key with the body until the body ends', async () => {
+      const { clock, locks, other, startBody, expireLease } = setUp(kind);
+      const { lock, call, end } = await startBody();
+      const next = trackPromise(other.acquire('a'));
+      await expireLease(lock);
+      await clock.advance(LEASE / 2);
+      expect([next.state, lock.held]).toEqual(['pending', false]);
+      end();
+      await clock.advance(0);
+      expect(next.state).toBe('fulfilled');
+      expect(call.error).toBeInstanceOf(LockLostError);
+      expect(getRetainedState(locks)).toEqual(NO_RETAINED_STATE);
+    });
+
+    it('leaves the key with a lock from acquire() until its release', async () => {
+      const { clock, locks, other, expireLease } = setUp(kind);
+      const lock = await locks.acquire('a');
+      await expireLease(lock);
+      const [next, local] = [trackPromise(other.acquire('a')), trackPromise(locks.tryAcquire('a'))];
+      await clock.advance(LEASE / 2);
+      expect([next.state, local.value]).toEqual(['pending', null]);
+      expect(await lock.release()).toBe(false);
+      await clock.advance(0);
+      expect(next.state).toBe('fulfilled');
+      expect(getRetainedState(locks)).toEqual(NO_RETAINED_STATE);
+    });
+
+    it('ends the call only when the key is free', async () => {
+      const { clock, network, startBody, expireLease } = setUp(kind);
+      const { lock, call, end } = await startBody();
+      await expireLease(lock);
+      const response = createDeferred<void>();
+      network.fault = (request) => (request === 'withdraw' ? response.promise : 'none');
+      end();
+      await clock.advance(10);
+      expect(call.state).toBe('pending');
+      response.resolve();
+      await clock.advance(0);
+      expect(call.state).toBe('rejected');
+    });
+
+    it('leaves a shared key until its last reader ends', async () => {
+      const { clock, locks, other, startBody, expireLease } = setUp(kind);
+      const { lock, end } = await startBody({ mode: 'shared' });
+      const second = await locks.acquire('a', { mode: 'shared' });
+      const next = trackPromise(other.acquire('a'));
+      await expireLease(lock);
+      end();
+      await clock.advance(LEASE / 2);
+      expect(next.state).toBe('pending');
+      await second.release();
+      await clock.advance(0);
+      expect(next.state).toBe('fulfilled');
+    });
+
+    it('hands the key on at maxHoldMs', async () => {
+      const { clock, other, startBody, expireLease } = setUp(kind);
+      const { lock } = await startBody({ maxHoldMs: 1.25 * LEASE });
+      const next = trackPromise(other.acquire('a'));
+      await expireLease(lock);
+      await clock.advance(0.25 * LEASE - 1);
+      expect(next.state).toBe('pending');
+      await clock.advance(1);
+      expect(next.state).toBe('fulfilled');
+    });
+
+    it('hands the key on at a forced release', async () => {
+      const { other, startBody, expireLease } = setUp(kind);
+      await expireLease((await startBody()).lock);
+      await other.forceRelease('a', { claim: (await other.inspect('a')).holders[0]!.claim });
+      expect(await other.tryAcquire('a')).not.toBeNull();
+    });
+
+    it('leaves the key with the body at the close', async () => {
+      const { clock, locks, network, other, startBody, expireLease } = setUp(kind);
+      await expireLease((await startBody()).lock);
+      const closed = trackPromise(locks.close());
+      await clock.advance(10);
+      expect([closed.state, network.count('withdraw')]).toEqual(['fulfilled', 0]);
+      expect(await other.tryAcquire('a')).toBeNull();
+    });
+
+    it('sends no withdrawal if the close is the first to notice it', async () => {
+      const { clock, locks, network, startBody } = setUp(kind);
+      await startBody();
+      clock.stall(LEASE - 1);
+      const closed = trackPromise(locks.close());
+      await clock.advance(10);
+      expect([closed.state, network.count('withdraw')]).toEqual(['fulfilled', 0]);
+    });
+  },
+);
+
+describe('a renewal that is answered after the end of the lease', () => {
+  it('withdraws nothing, even if the backend reports the claim as lost', async () => {
+    const { clock, network, startBody, dropQueue } = setUp();
+    const { lock } = await startBody();
+    const response = createDeferred<void>();
+    network.fault = (call) => (call === 'renew' ? response.promise : 'none');
+    await dropQueue();
+    await clock.advance(LEASE / 2);
+    clock.stall(LEASE);
+    response.resolve();
+    await flushPromises();
+    expect(lock.signal.reason).toMatchObject({ reason: 'lease-expired' });
+    expect(network.count('withdraw')).toBe(0);
+  });
+});
+
+describe('a lost lock that nobody releases', () => {
+  it('is no longer renewed, and leaves nothing behind when the backend lets it expire', async () => {
+    const { clock, locks, network, expireLease } = setUp();
+    await expireLease(await locks.acquire('a'));
+    const renewals = network.count('renew');
+    expect(getRetainedState(locks)).toEqual(NO_RETAINED_STATE);
+    await clock.advance(2 * LEASE);
+    expect([network.count('renew'), network.count('withdraw')]).toEqual([renewals, 0]);
+    expect(await locks.tryAcquire('a')).not.toBeNull();
+  });
+
+  it('keeps its key while its session lives, and blocks no local caller after that', async () => {
+    const { clock, locks, other, expireLease } = setUp({ hasSessions: true });
+    await expireLease(await locks.acquire('a'));
+    await clock.advance(100 * LEASE);
+    expect([await other.tryAcquire('a'), await locks.tryAcquire('a')]).toEqual([null, null]);
+    // The backend ends the session during this pause.
+    clock.stall(2 * LEASE);
+    await clock.advance(LEASE);
+    expect(getRetainedState(locks)).toEqual(NO_RETAINED_STATE);
+    expect(await locks.tryAcquire('a')).not.toBeNull();
+  });
+});
