@@ -60,6 +60,7 @@ export async function startRedisWithStandby(): Promise<Server> {
   const standby = await startRedisServer({ config: { replicaof: `127.0.0.1 ${primary.port}` } });
   await primary.admin.set('ready', '');
   await primary.admin.wait(1, 60_000);
+  await primary.admin.config('SET', 'min-replicas-to-write', 1);
   const stop = () => Promise.all([primary.stop(), standby.stop()]);
   return describe({ url: primary.url, stop }, `Redis ${await readRedisVersion(primary.url)}`, 'ioredis');
 }
