@@ -1,5 +1,6 @@
 import { AsyncResource } from 'node:async_hooks';
 import { INTERNALS } from '../core/api/internals.js';
+import { isLock } from '../core/api/is-lock.js';
 import type { Lock } from '../core/api/lock.interface.js';
 import { LockLostError } from '../errors/lock-lost.error.js';
 
@@ -46,7 +47,8 @@ export class StreamScope {
 
   /** Keeps the key for running work, even if a loss ends the call. Call the result once, when the work has ended. */
   retainKey(): () => void {
-    return this.lock[INTERNALS].retain();
+    // A mock of LockService may pass an object of its own.
+    return isLock(this.lock) ? this.lock[INTERNALS].retain() : () => undefined;
   }
 
   /**

@@ -95,7 +95,6 @@ function wrapObservable(scope: StreamScope, source: Observable<unknown>): Observ
  */
 function trackReadable(scope: StreamScope, stream: Readable): void {
   const endStream = scope.addStream();
-  const stopRetaining = scope.retainKey();
   const destroy = (): void => void stream.destroy(scope.lossSignal?.reason as Error);
   // The locked method may have read the first bytes itself. Only later reads show that the stream has a reader.
   const { readableDidRead } = stream;
@@ -115,6 +114,8 @@ function trackReadable(scope: StreamScope, stream: Readable): void {
     scope.lossSignal?.removeEventListener('abort', destroy);
     void ignoreErrors(endStream);
   });
+  // This comes last, because the statements above throw if a StreamableFile has no stream.
+  const stopRetaining = scope.retainKey();
 }
 
 /** Wraps a web stream. It is piped with `lossSignal`, so that a lost lock also fails a read that is still pending. */
@@ -175,9 +176,14 @@ function wrapIteratorFactory(scope: StreamScope, iterable: AsyncIterable<unknown
 
 /** Wraps an iterator, so that each step runs in the lock context, and the scope stays open until the iterator ends. */
 function wrapIterator(scope: StreamScope, source: AsyncIterator<unknown, unknown, unknown>): WrappedIterator {
-  const endStream = scope.addStream();
+  const removeStream = scope.addStream();
+  const endStream = (): Promise<void> => {
+    scope.lossSignal?.removeEventListener('abort', stopPendingSteps);
+    return removeStream();
+  };
+  let sourceStopped: Promise<void> | undefined;
   const stopSource = (): Promise<void> =>
-    ignoreErrors(async () => void (await scope.runInLockContext(() => source.return?.())));
+    (sourceStopped ??= ignoreErrors(async () => void (await scope.runInLockContext(() => source.return?.()))));
   const cancelTimeout = scope.startReaderTimeout(() => {
     void ignoreErrors(endStream);
     void stopSource();
@@ -185,8 +191,9 @@ function wrapIterator(scope: StreamScope, source: AsyncIterator<unknown, unknown
   // A source that is not a generator may run several steps concurrently. The stream ends when the last step settles.
   let pendingStepCount = 0;
   let isDone = false;
-  // A pending step keeps the key, and may be waiting for an event that never comes.
-  scope.lossSignal?.addEventListener('abort', () => void (pendingStepCount > 0 && stopSource()), { once: true });
+  // A pending step keeps the key. This ends one that only waits for an event, unless the source is a generator.
+  const stopPendingSteps = (): void => void (pendingStepCount > 0 && stopSource());
+  scope.lossSignal?.addEventListener('abort', stopPendingSteps, { once: true });
 
   const runStep = async (callSource: () => Step | Promise<Step>): Promise<Step> => {
     cancelTimeout();
@@ -197,7 +204,8 @@ function wrapIterator(scope: StreamScope, source: AsyncIterator<unknown, unknown
     try {
       scope.assertOpen();
       const result = await scope.runInLockContext(callSource);
-      if (result.done) isDone = true;
+      // A source that was stopped is done too, but its reader must not take that for the end.
+      if (result.done && sourceStopped === undefined) isDone = true;
       else scope.assertOpen();
       return result;
     } catch (error) {

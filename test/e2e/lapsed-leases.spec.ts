@@ -1,7 +1,7 @@
 import { EventEmitter, on } from 'node:events';
 import { Readable } from 'node:stream';
 import { afterEach, describe, expect, it, jest } from '@jest/globals';
-import { Controller, Get, UseInterceptors } from '@nestjs/common';
+import { Controller, Get, StreamableFile, UseInterceptors } from '@nestjs/common';
 import { from, lastValueFrom, Observable } from 'rxjs';
 import { Locked, LockInterceptor, LockLostError, LockModule, LockService } from 'nestjs-locked';
 import { MemoryBackend } from 'nestjs-locked/memory';
@@ -40,6 +40,11 @@ class Reports {
   @Locked('a')
   async listen(): Promise<AsyncIterator<unknown>> {
     return on(new EventEmitter(), 'never');
+  }
+
+  @Locked('a')
+  async download(): Promise<StreamableFile> {
+    return new StreamableFile('text' as never);
   }
 
   private async *produce(): AsyncGenerator<string> {
@@ -94,11 +99,18 @@ describe('a lease that ends only in the view of its process', () => {
 
   it('frees the key of an iterator that only waits for an event', async () => {
     const { reports, expireLease, isLocked } = await start();
-    const failure = captureError((await reports.listen()).next());
+    const events = await reports.listen();
+    const failures = Promise.all([captureError(events.next()), captureError(events.next())]);
     await expireLease();
-    expect(await failure).toBeInstanceOf(LockLostError);
+    expect(await failures).toEqual([expect.any(LockLostError), expect.any(LockLostError)]);
     await until(async () => !(await isLocked()));
   });
+});
+
+it('frees the key of a StreamableFile that has no stream', async () => {
+  const { reports, isLocked } = await start();
+  await captureError(reports.download());
+  expect(await isLocked()).toBe(false);
 });
 
 async function loseLeaseDuring({ reports, expireLease, isLocked }: World, call: Promise<unknown>): Promise<unknown> {
