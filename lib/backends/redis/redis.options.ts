@@ -59,9 +59,9 @@ export type RedisBackendOptions = RedisConnection & {
   readonly commandTimeoutMs?: number | undefined;
   /**
    * How many standby servers must confirm a grant, a renewal or a reservation before it counts, with the command
-   * `WAIT`. A failover to one of those standbys then keeps the lock. Each call takes up to twice the lag of the
-   * standbys longer, and fails with LockBackendError if too few of them confirm it. The lag must stay 250 ms below
-   * `commandTimeoutMs`. Default: 0.
+   * `WAIT`. A failover to one of those standbys then keeps the lock. A call with its release takes up to three times
+   * the lag of the standbys longer, and fails with LockBackendError if too few of them confirm it. The lag must stay
+   * 250 ms below `commandTimeoutMs`. Default: 0.
    */
   readonly minReplicas?: number | undefined;
   /**

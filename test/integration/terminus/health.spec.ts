@@ -183,7 +183,9 @@ describe('LockHealthIndicator on Redis', () => {
   });
 
   it('reports the warnings of the backend', async () => {
-    redis = await startRedisServer({ config: { maxmemory: '100mb', 'maxmemory-policy': 'allkeys-lru' } });
+    redis = await startRedisServer({
+      config: { appendonly: 'yes', maxmemory: '100mb', 'maxmemory-policy': 'allkeys-lru' },
+    });
     const warned: string[] = [];
     const backend = new RedisBackend({ url: redis.url, onWarning: (warning) => warned.push(warning) });
     const app = await startApp(application(backend));
