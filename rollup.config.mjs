@@ -8,7 +8,8 @@ import { transformSync } from '@swc/core';
 const COMPILED = 'dist-tsc';
 /** The chunks that several entries share, and the modules that each of them contains. */
 const SHARED_CHUNKS = {
-  core: /^(core|errors|utils)\//,
+  // The refusals of transactions would otherwise join the chunk `nest`, which the command line must not load.
+  core: /^((core|errors|utils)\/|transactions\/refusal\.)/,
   diagnostics: /^(diagnostics\/reports|jobs\/records)\//,
   memory: /^backends\/memory\//,
   nest: /^((?!index|validate)[^/]+$|diagnostics\/[^/]+$|(decorators|discovery|filters|interceptors|interop|invocation|jobs|shutdown|transactions\/(discovery|interop))\/)/,
