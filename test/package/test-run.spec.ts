@@ -22,7 +22,7 @@ describe('a test run', () => {
   const readLog = (): string[] => readFileSync(join(folder, 'log'), 'utf8').trim().split('\n');
 
   /** Runs specs in the configuration of the gate. The folder of each spec is the name of its phase. */
-  function run(specs: Record<string, string>, limits = {}): { status: number | null; output: string } {
+  function run(specs: Record<string, string>, limits = {}) {
     for (const [path, text] of Object.entries(specs)) {
       mkdirSync(join(folder, path, '..'), { recursive: true });
       writeFileSync(join(folder, `${path}.spec.ts`), text);
@@ -41,13 +41,13 @@ describe('a test run', () => {
     writeFileSync(join(folder, 'jest.config.mjs'), config);
     const args = ['--experimental-vm-modules', 'node_modules/jest/bin/jest.js', '-c', join(folder, 'jest.config.mjs')];
     const env = { ...process.env, CI: 'true', LOG: join(folder, 'log') };
-    const { status, stderr } = spawnSync(process.execPath, args, {
+    const { status, stdout, stderr } = spawnSync(process.execPath, args, {
       cwd: ROOT,
       env,
       encoding: 'utf8',
       timeout: 100_000,
     });
-    return { status, output: stderr };
+    return { status, stdout, output: stderr };
   }
 
   it('runs one phase after the other', () => {
@@ -76,5 +76,20 @@ describe('a test run', () => {
     const { status, output } = run({ 'cpu/a': "it.todo('later'); it('warns', () => console.warn('stray'));" });
     expect(output).toMatch(/CI does not allow this:\nskipped: later\nprinted a warning: \S+a\.spec\.ts/);
     expect(status).toBe(1);
+  });
+
+  it('does not fail because the machine paused while the package cron computed a tick', () => {
+    const spec = `
+      import { CronJob } from ${JSON.stringify(join(ROOT, 'node_modules/cron/dist/index.js'))};
+      it('pauses', () => {
+        const job = new CronJob('* * * * * *', () => {});
+        let now = Date.now();
+        Date.now = () => (now += 1_000);
+        job.start();
+        job.stop();
+      });`;
+    const { status, stdout } = run({ 'cpu/a': spec });
+    expect(stdout).toContain('Missed execution deadline');
+    expect(status).toBe(0);
   });
 });

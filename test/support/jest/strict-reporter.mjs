@@ -1,6 +1,12 @@
 import { isCi } from '../../../tools/requirements.mjs';
 
 /**
+ * The package cron reads the clock twice to compute a delay, and prints this if the tick passes in between. It shows
+ * only that the machine is busy, and no test with a real clock can prevent it.
+ */
+const LATE_TICK = /^\[Cron\] Missed execution deadline /;
+
+/**
  * Fails a CI run in which a test was skipped, unless `--testNamePattern` has selected the tests. With the option
  * `forbidsWarnings`, it also fails a CI run in which a test has called `console.warn` or `console.error`.
  */
@@ -19,7 +25,7 @@ export default class StrictReporter {
     for (const { status, fullName } of testResults) {
       if (status !== 'passed' && status !== 'failed' && !this.#allowsSkips) this.#problems.push(`skipped: ${fullName}`);
     }
-    if (this.#forbidsWarnings && output.some(({ type }) => type === 'warn' || type === 'error')) {
+    if (this.#forbidsWarnings && output.some(isWarning)) {
       this.#problems.push(`printed a warning: ${path}`);
     }
   }
@@ -31,4 +37,8 @@ export default class StrictReporter {
   getLastError() {
     return this.#problems.length > 0 ? new Error(['CI does not allow this:', ...this.#problems].join('\n')) : undefined;
   }
+}
+
+function isWarning({ type, message }) {
+  return (type === 'warn' || type === 'error') && !LATE_TICK.test(message);
 }
