@@ -1,8 +1,11 @@
 import type { Server as HttpServer, ServerResponse } from 'node:http';
 import type { Http2ServerResponse, ServerHttp2Session, ServerHttp2Stream } from 'node:http2';
 import { Server, type Socket } from 'node:net';
+// This clock and these timers stay real when a test of the application fakes the global ones.
+import { performance } from 'node:perf_hooks';
 import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises';
 import { getOpenResponse } from '../interop/node-http.adapter.js';
+import { ClientConnection } from '../invocation/client-connection.js';
 import { TransientMap } from '../utils/transient-map.js';
 
 type Response = ServerResponse | Http2ServerResponse;
@@ -70,11 +73,15 @@ export class HttpDrainer {
   /** The time at which idle connections are closed. A new request may postpone this deadline. */
   private idleDeadline = 0;
 
-  constructor(private readonly server: Server) {
+  /** @param now Returns the monotonic time in milliseconds. */
+  constructor(
+    private readonly server: Server & Partial<Pick<HttpServer, 'closeIdleConnections'>>,
+    private readonly now = (): number => performance.now(),
+  ) {
     // Until the drain, nothing runs for an HTTP/1 request. With TLS, the response belongs to the second socket.
     server.on('connection', (socket: Socket) => {
       this.sockets.add(socket);
-      if (this.acceptTimes.push(performance.now()) > BUSY_CONNECTIONS_PER_SECOND) this.acceptTimes.shift();
+      if (this.acceptTimes.push(this.now()) > BUSY_CONNECTIONS_PER_SECOND) this.acceptTimes.shift();
     });
     server.on('secureConnection', (socket: Socket) => this.sockets.add(socket));
     server.on('session', (session: ServerHttp2Session) => {
@@ -92,10 +99,11 @@ export class HttpDrainer {
     { nextRequestMs = IDLE_TIMEOUT_MS, freesIdlePort }: DrainOptions = {},
   ): Promise<void> {
     if (!this.server.listening) return;
+    this.protectUnsentResponses();
     if (!(freesIdlePort && this.isIdle())) await this.acceptPendingConnections(signal);
     // Prepend the listener, because the listener of the application may respond synchronously.
     this.server.prependListener('request', (_request: unknown, response: Response) => {
-      this.idleDeadline = Math.max(this.idleDeadline, performance.now() + IDLE_TIMEOUT_MS);
+      this.idleDeadline = Math.max(this.idleDeadline, this.now() + IDLE_TIMEOUT_MS);
       setConnectionCloseHeader(response);
     });
     // Use `close` of net.Server, because `close` of http.Server also closes idle connections immediately.
@@ -103,23 +111,23 @@ export class HttpDrainer {
     for (const response of this.getOpenResponses()) setConnectionCloseHeader(response);
     // GOAWAY stops an HTTP/2 client from opening streams. It carries the highest possible stream ID, so that the
     // streams in flight are still served.
-    for (const session of this.sessions.values()) session.goaway(0, 2 ** 31 - 1);
-    let polledAt = performance.now();
+    for (const session of this.sessions.values()) if (!session.destroyed) session.goaway(0, 2 ** 31 - 1);
+    let polledAt = this.now();
     this.idleDeadline = polledAt + nextRequestMs;
     while (!signal.aborted && this.hasPendingRequests(polledAt)) {
-      polledAt = await waitForNextPoll();
+      polledAt = await this.waitForNextPoll();
       // Close idle connections before the last response is sent, because that response may trigger new requests on
       // them.
-      if (polledAt >= this.idleDeadline) this.closeIdleConnections();
+      if (polledAt >= this.idleDeadline) this.server.closeIdleConnections?.();
     }
     for (const session of this.sessions.values()) session.close();
-    this.closeIdleConnections();
+    this.server.closeIdleConnections?.();
     // Node.js does not treat unused connections as idle, and would wait for their first request.
     for (const socket of this.sockets.values()) if (isUnused(socket)) socket.destroy();
   }
 
   private isIdle(): boolean {
-    const recentCount = this.acceptTimes.filter((time) => performance.now() - time < 1_000).length;
+    const recentCount = this.acceptTimes.filter((time) => this.now() - time < 1_000).length;
     if (recentCount === BUSY_CONNECTIONS_PER_SECOND) return false;
     return !this.hasRequestInProgress() && !this.sockets.values().some(isUnused);
   }
@@ -141,9 +149,25 @@ export class HttpDrainer {
     return sockets.length > 0 && polledAt < this.idleDeadline + waitMs;
   }
 
-  private closeIdleConnections(): void {
-    // An HTTP/2 server does not have this method.
-    (this.server as Partial<HttpServer>).closeIdleConnections?.();
+  /**
+   * Makes the server postpone `closeIdleConnections` while it sends a response that has ended since the drain began.
+   * Node.js takes such a connection for idle, and calls that method itself when Nest closes the server. Without a
+   * drain, that call would have come before the end of the response, and the client would get all of it.
+   */
+  private protectUnsentResponses(): void {
+    const { server } = this;
+    // An HTTP/2 server may not have this method.
+    const closeIdleConnections = server.closeIdleConnections?.bind(server);
+    if (closeIdleConnections === undefined) return;
+    const endedEarlier = new WeakSet(this.getOpenResponses().filter(({ writableEnded }) => writableEnded));
+    let isPostponed = false;
+    const closeOrPostpone = (): void => {
+      const unsent = this.getOpenResponses().find((response) => response.writableEnded && !endedEarlier.has(response));
+      isPostponed = unsent !== undefined;
+      if (unsent === undefined) closeIdleConnections();
+      else unsent.once('close', closeOrPostpone);
+    };
+    server.closeIdleConnections = () => (isPostponed ? undefined : closeOrPostpone());
   }
 
   /**
@@ -152,13 +176,13 @@ export class HttpDrainer {
    * open many connections at once, and Node.js accepts only one in each turn of the event loop.
    */
   private async acceptPendingConnections(signal: AbortSignal): Promise<void> {
-    const deadline = performance.now() + ACCEPT_TIMEOUT_MS;
+    const deadline = this.now() + ACCEPT_TIMEOUT_MS;
     let emptyPolls = 0;
     const onConnection = (): void => void (emptyPolls = 0);
     this.server.on('connection', onConnection);
-    while (emptyPolls < REQUIRED_EMPTY_POLLS && performance.now() < deadline) {
+    while (emptyPolls < REQUIRED_EMPTY_POLLS && this.now() < deadline) {
       emptyPolls += 1;
-      await waitForNextPoll();
+      await this.waitForNextPoll();
     }
     for (let turn = 0; turn < MAX_QUEUED_CONNECTIONS && !signal.aborted; turn += 1) {
       emptyPolls += 1;
@@ -167,20 +191,20 @@ export class HttpDrainer {
     }
     this.server.off('connection', onConnection);
   }
-}
 
-/**
- * Waits for the poll interval and then for the I/O phase of the event loop. Node.js runs timers before it processes new
- * connections and requests, so a timer alone could miss them.
- *
- * Returns a time before that I/O phase, so all requests that had arrived by that time have been read. The current time
- * gives no such guarantee, because a busy machine may have paused the process since the I/O phase.
- */
-async function waitForNextPoll(): Promise<number> {
-  await sleep(POLL_INTERVAL_MS);
-  const polledAt = performance.now();
-  await nextTurn();
-  return polledAt;
+  /**
+   * Waits for the poll interval and then for the I/O phase of the event loop. Node.js runs timers before it processes
+   * new connections and requests, so a timer alone could miss them.
+   *
+   * Returns a time before that I/O phase, so all requests that had arrived by that time have been read. The current
+   * time gives no such guarantee, because a busy machine may have paused the process since the I/O phase.
+   */
+  private async waitForNextPoll(): Promise<number> {
+    await sleep(POLL_INTERVAL_MS);
+    const polledAt = this.now();
+    await nextTurn();
+    return polledAt;
+  }
 }
 
 function trackUntilClosed<T extends { once(event: 'close', listener: () => void): unknown }>(
@@ -191,8 +215,16 @@ function trackUntilClosed<T extends { once(event: 'close', listener: () => void)
   item.once('close', () => items.delete(item));
 }
 
+/**
+ * Tells an HTTP/1 client that this response is the last one. For an upload, that waits until the application has read
+ * it. Node.js closes the connection after such a response, which would reset a client that is still sending.
+ */
 function setConnectionCloseHeader(response: Response): void {
-  if (response.req.httpVersionMajor < 2 && !response.headersSent) response.setHeader('Connection', 'close');
+  const { req: request } = response;
+  if (request.httpVersionMajor >= 2) return;
+  const setHeader = (): void => void (response.headersSent || response.setHeader('Connection', 'close'));
+  if (!request.complete && new ClientConnection(request).isUploading) request.prependOnceListener('end', setHeader);
+  else setHeader();
 }
 
 /**

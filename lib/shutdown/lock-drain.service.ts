@@ -1,5 +1,5 @@
 import { Server } from 'node:net';
-import type { BeforeApplicationShutdown, OnApplicationBootstrap, OnApplicationShutdown } from '@nestjs/common';
+import { type BeforeApplicationShutdown, Logger, type OnApplicationBootstrap, type OnApplicationShutdown } from '@nestjs/common';
 import type { HttpAdapterHost, ModulesContainer } from '@nestjs/core';
 import { INTERNALS } from '../core/api/internals.js';
 import { getLockModules, getLockServices } from '../get-lock-modules.util.js';
@@ -18,6 +18,7 @@ const WITHOUT_SIGNAL: DrainOptions = { freesIdlePort: true };
  * handles all lock services of the application concurrently, so that each one gets its full `drainMs`.
  */
 export class LockDrainService implements OnApplicationBootstrap, BeforeApplicationShutdown, OnApplicationShutdown {
+  private readonly logger = new Logger('LockModule');
   private httpDrainer: HttpDrainer | undefined;
 
   constructor(
@@ -37,7 +38,10 @@ export class LockDrainService implements OnApplicationBootstrap, BeforeApplicati
     if (!this.isEnabled) return;
     const abortController = new AbortController();
     const options = signal === undefined ? WITHOUT_SIGNAL : AFTER_SIGNAL;
-    const httpDrained = this.httpDrainer?.drain(abortController.signal, options);
+    const httpDrained = this.httpDrainer?.drain(abortController.signal, options).catch((error: unknown) => {
+      // An error in this hook would skip the remaining hooks, and cut off the running requests.
+      this.logger.warn(`The shutdown continues without draining the HTTP server: ${String(error)}`);
+    });
     await Promise.all(
       getLockServices(this.modules).map((service) => service[INTERNALS].drain(httpDrained, options.nextRequestMs)),
     );

@@ -4,16 +4,22 @@ import { createServer, type Server, type ServerResponse } from 'node:http';
 import { connect as connectHttp2, createServer as createHttp2Server, type Http2ServerResponse } from 'node:http2';
 import { createServer as createHttpsServer } from 'node:https';
 import { type AddressInfo, connect, type Server as NetServer, type Socket } from 'node:net';
-import { text } from 'node:stream/consumers';
+import { buffer, text } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { connect as connectTls } from 'node:tls';
-import { beforeEach, expect, it, jest } from '@jest/globals';
+import { beforeEach, describe, expect, it, jest } from '@jest/globals';
+import type { INestApplication } from '@nestjs/common';
+import { LockModule } from 'nestjs-locked';
 import { HttpDrainer } from '../../lib/shutdown/http-drainer.js';
-import { advanceSeconds, freezeTime, until } from '../support/applications/apps.js';
+import { advanceSeconds, createApp, freezeTime, LogCollector, until } from '../support/applications/apps.js';
 import { createCertificates } from '../support/servers/certificates.js';
 
 // The shutdown polls with real timers, but reads its deadlines from the clock, which only the tests move.
 beforeEach(freezeTime);
+
+function createDrainer(server: NetServer): HttpDrainer {
+  return new HttpDrainer(server, () => performance.now());
+}
 
 async function listen(server: NetServer): Promise<number> {
   server.listen(0, '127.0.0.1');
@@ -35,7 +41,7 @@ async function readConnectionHeaders(socket: Socket): Promise<string[]> {
 
 it('keeps all idle connections for their next request, tells their clients to close, and then closes the rest', async () => {
   const server = createServer({ keepAliveTimeout: 600_000 }, (_request, response) => response.end('answer'));
-  const drainer = new HttpDrainer(server);
+  const drainer = createDrainer(server);
   const port = await listen(server);
   const sockets = Array.from({ length: 3 }, () => connect(port, '127.0.0.1'));
   const headers = sockets.map(readConnectionHeaders);
@@ -63,7 +69,7 @@ it.each([
   ['an unused', [], ['close']],
 ])('answers a request that arrives on %s connection while the process is paused', async (_kind, earlier, expected) => {
   const server = createServer({ keepAliveTimeout: 600_000 }, (_request, response) => response.end('answer'));
-  const drainer = new HttpDrainer(server);
+  const drainer = createDrainer(server);
   const socket = connect(await listen(server), '127.0.0.1');
   const headers = readConnectionHeaders(socket);
   await once(socket, 'connect');
@@ -88,7 +94,7 @@ it('accepts the queued connections of a busy server, even after the time for new
   const server = createServer((_request, response) => response.end('answer'));
   // Each turn of the event loop takes longer than the poll interval of the drainer.
   server.on('connection', () => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 10));
-  const drainer = new HttpDrainer(server);
+  const drainer = createDrainer(server);
   const port = await listen(server);
   const sockets = Array.from({ length: 20 }, () => connect(port, '127.0.0.1'));
   for (const socket of sockets) socket.write(LAST_REQUEST);
@@ -110,7 +116,7 @@ it('a plain Node.js server also resets a connection that arrives between its las
 
 it('answers the requests on connections that the system has accepted, but the server has not', async () => {
   const server = createServer((_request, response) => response.end('answer'));
-  const drainer = new HttpDrainer(server);
+  const drainer = createDrainer(server);
   const port = await listen(server);
   const sockets = Array.from({ length: 20 }, () => connect(port, '127.0.0.1'));
   for (const socket of sockets) socket.write(LAST_REQUEST);
@@ -124,7 +130,7 @@ it('answers the requests on connections that the system has accepted, but the se
 
 it('does not take a server with steady traffic for idle between two requests', async () => {
   const server = createServer((_request, response) => response.end('answer'));
-  const drainer = new HttpDrainer(server);
+  const drainer = createDrainer(server);
   const port = await listen(server);
   const send = (): Promise<string> => text(connect(port, '127.0.0.1').end(LAST_REQUEST));
   for (let count = 0; count < 10; count += 1) await send();
@@ -141,7 +147,7 @@ it('waits for a response that has not begun, but not for a stream or for a conne
     if (request.url === '/stream') response.write('begins');
     else waiting.push(response);
   });
-  const drainer = new HttpDrainer(server);
+  const drainer = createDrainer(server);
   const port = await listen(server);
   const url = `http://127.0.0.1:${port}`;
   const stream = await fetch(`${url}/stream`);
@@ -168,7 +174,7 @@ it('finds the open response of a TLS connection', async () => {
   const [ca, cert, key] = [certificates.ca, certificates.cert, certificates.key].map((path) => readFileSync(path));
   certificates.remove();
   const server = createHttpsServer({ cert, key });
-  const drainer = new HttpDrainer(server);
+  const drainer = createDrainer(server);
   const socket = connectTls({ host: '127.0.0.1', port: await listen(server), ca });
   socket.write(REQUEST);
   const [, response] = await once(server, 'request');
@@ -182,7 +188,7 @@ it('finds the open response of a TLS connection', async () => {
 it('lets the streams of an HTTP/2 client end, and tells the client to open no more', async () => {
   const waiting: Http2ServerResponse[] = [];
   const server = createHttp2Server((_request, response) => void waiting.push(response));
-  const drainer = new HttpDrainer(server);
+  const drainer = createDrainer(server);
   const client = connectHttp2(`http://127.0.0.1:${await listen(server)}`);
   const clientClosed = once(client, 'close');
   const request = client.request({ ':path': '/' });
@@ -193,4 +199,67 @@ it('lets the streams of an HTTP/2 client end, and tells the client to open no mo
   expect(await text(request)).toBe('answer');
   await advanceSeconds(1);
   await Promise.all([leaving, clientClosed]);
+});
+
+it('drains an HTTP/2 server that has just destroyed a session', async () => {
+  const server = createHttp2Server();
+  const drainer = createDrainer(server);
+  const client = connect({ port: await listen(server), host: '127.0.0.1', allowHalfOpen: true });
+  const [session] = await once(server, 'session');
+  // The session emits no close event until the client has closed its side.
+  session.close();
+  await until(() => session.destroyed);
+  await drainer.drain(AbortSignal.abort());
+  expect(server.listening).toBe(false);
+  client.destroy();
+});
+
+it('closes the idle connections when a slow reader has its response, but does not wait for an earlier one', async () => {
+  const body = Buffer.alloc(20_000_000);
+  const server = createServer({ keepAliveTimeout: 600_000 });
+  const drainer = createDrainer(server);
+  const port = await listen(server);
+  const send = async (): Promise<[Socket, ServerResponse]> => {
+    const socket = connect(port, '127.0.0.1');
+    socket.write(REQUEST);
+    const [, response] = await once(server, 'request');
+    return [socket, response];
+  };
+  const [[idle, small], [stalled, earlier], [slow, later]] = [await send(), await send(), await send()];
+  small.end();
+  earlier.end(body);
+  const drained = drainer.drain(AbortSignal.abort());
+  later.end(body);
+  await drained;
+  const serverClosed = closed(server);
+  expect((await buffer(slow)).length).toBeGreaterThan(body.length);
+  await Promise.all([text(idle), serverClosed]);
+  stalled.destroy();
+});
+
+describe('an application with a keep-alive connection', () => {
+  async function start(log?: LogCollector): Promise<INestApplication> {
+    const app = await createApp({ imports: [LockModule.forRoot()] }, log);
+    // Otherwise Node.js would close the connection after a while.
+    app.getHttpServer().keepAliveTimeout = 0;
+    await app.listen(0, '127.0.0.1');
+    const socket = connect((app.getHttpServer().address() as AddressInfo).port, '127.0.0.1');
+    socket.write(REQUEST);
+    await once(socket, 'data');
+    return app;
+  }
+
+  it('closes while the timers are faked', async () => {
+    const app = await start();
+    await app.close();
+    expect(app.getHttpServer().listening).toBe(false);
+  });
+
+  it('closes although the drain fails', async () => {
+    const log = new LogCollector();
+    const app = await start(log);
+    jest.spyOn(HttpDrainer.prototype, 'drain').mockRejectedValueOnce(new Error('unexpected'));
+    await app.close();
+    expect(log.warnings).toEqual([expect.stringContaining('without draining the HTTP server: Error: unexpected')]);
+  });
 });

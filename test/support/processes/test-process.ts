@@ -45,6 +45,11 @@ export class TestProcess {
     return this.child.exitCode === null && this.child.signalCode === null;
   }
 
+  /** The exit code or the signal with which the process has ended. */
+  get exit(): number | NodeJS.Signals | null {
+    return this.child.exitCode ?? this.child.signalCode;
+  }
+
   onMessage(listener: (message: unknown) => void): void {
     this.child.on('message', listener);
   }
