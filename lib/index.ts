@@ -9,6 +9,7 @@ export { OnOneInstance } from './features/jobs/decorators/on-one-instance.decora
 export { WithoutOverlapping } from './features/jobs/decorators/without-overlapping.decorator.js';
 export type { LockErrorResponse, LockErrorResponseFactory } from './errors/lock-error-response.interface.js';
 export { LockErrorFilter } from './filters/lock-error.filter.js';
+export type { LockInterceptorOptions } from './interceptors/lock-interceptor-options.interface.js';
 export { LockInterceptor } from './interceptors/lock.interceptor.js';
 export { getLockServiceToken } from './get-lock-service-token.util.js';
 export { getLockedMetadata, type LockedMetadata } from './invocation/locked-metadata.util.js';

@@ -45,6 +45,10 @@ export class LossLogger implements LockObserver {
     this.logLosses();
   }
 
+  onClosing(): void {
+    this.logLosses();
+  }
+
   private scheduleLog(): void {
     if (this.isWaiting) return;
     this.isWaiting = true;

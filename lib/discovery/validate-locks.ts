@@ -16,6 +16,7 @@ import {
 import { type DecoratorUsage, getLockDeclarations } from '../invocation/locked-metadata.util.js';
 import { isMock } from '../lock.service.js';
 import { isSameProvider } from '../utils/provider-map.js';
+import { validateHandlers } from './validate-handlers.js';
 
 const logger = new Logger('LockModule');
 
@@ -35,6 +36,7 @@ export function validateLocks(modules: ModulesContainer, usages: readonly Decora
     ...getModuleErrors(lockModules),
     ...usages.flatMap((usage) => getMethodError(usage, lockModules) ?? []),
     ...usages.flatMap((usage) => getHookError(modules, usage) ?? []),
+    ...validateHandlers(modules, usages),
     ...others.flatMap((each) => each.errors),
   ]);
   if (errors.size > 0) throw new LockConfigError([...errors].join('\n'));
@@ -98,14 +100,19 @@ function getHookError(
 
 /** Returns a warning if a subclass overrides a locked method without repeating the lock decorator. */
 function getOverrideWarnings({ declaration, overriddenIn }: DecoratorUsage): string[] {
-  if (!declaration.locksMethod) return [];
+  if (!declaration.locksMethod || declaration.isInterceptor) return [];
   // Ignore an override on the instance, which is usually a test stub. Only a prototype has its own `constructor`.
   if (overriddenIn === undefined || !Object.hasOwn(overriddenIn, 'constructor')) return [];
   if (getLockDeclarations(overriddenIn).some(({ name, locksMethod }) => name === declaration.name && locksMethod))
     return [];
+  // Only `@Locked` has the option `reentrant`.
+  const superAdvice =
+    declaration.isReentrant === false
+      ? ` If the override calls super, also set reentrant: true on ${declaration.operation}.`
+      : '';
   return [
     `${overriddenIn.constructor.name}.${String(declaration.name)} overrides ${declaration.operation}, but does not repeat its lock decorator. ` +
-      'It runs without the lock, except where it calls super. Repeat the decorator, or rename the method.',
+      `It runs without the lock, except where it calls super. Repeat the decorator, or rename the method.${superAdvice}`,
   ];
 }
 

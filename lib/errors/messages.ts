@@ -1,9 +1,18 @@
 /** The documentation page for errors. The path starts with the package name, so that a log shows where the page is. */
 const ERRORS_PAGE = 'nestjs-locked/docs/errors.md';
 
+/** The characters that JSON leaves as they are, although they control a terminal, end a line or reverse the text. */
+const CONTROL_CHARACTERS = /[\p{Control}\p{Line_Separator}\p{Paragraph_Separator}\p{Bidi_Control}]/gu;
+
+/** Works like `JSON.stringify`, and escapes all characters with which a client could forge a line of the log. */
+export function stringifyForLog(value: unknown): string {
+  const escape = (character: string): string => `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`;
+  return JSON.stringify(value).replace(CONTROL_CHARACTERS, escape);
+}
+
 /** Formats a key for a message: in quotes, on one line, and truncated if it is long. */
 export function quote(key: string): string {
-  const quoted = JSON.stringify(key);
+  const quoted = stringifyForLog(key);
   return quoted.length > 120 ? `${quoted.slice(0, 117)}…"` : quoted;
 }
 

@@ -9,12 +9,13 @@ import {
   Logger,
 } from '@nestjs/common';
 import { ApplicationConfig, BaseExceptionFilter, ModulesContainer } from '@nestjs/core';
-import { isObservable, type Observable, throwError } from 'rxjs';
+import { isObservable, type Observable, of, throwError } from 'rxjs';
 import { LockConfigError } from '../errors/lock-config.error.js';
 import type { LockErrorResponse } from '../errors/lock-error-response.interface.js';
 import type { LockNotAcquiredError } from '../errors/lock-not-acquired.error.js';
 import { isLockError, type LockError, type LockErrorCode, wasThrownByBody } from '../errors/lock.error.js';
 import { getLockModules } from '../get-lock-modules.util.js';
+import { findGrpcCall, type GrpcCall } from '../interop/microservices.adapter.js';
 import { catchesError, getGlobalFilters } from '../interop/nest-core.adapter.js';
 
 /** The `HttpStatus` enum of Nest 10 does not have this status. */
@@ -40,6 +41,9 @@ const DEFAULT_RESPONSES: Record<LockErrorCode, Pick<LockErrorResponse, 'status' 
   LOCK_REENTRANCY: INTERNAL_ERROR_RESPONSE,
   LOCK_CONFIG: INTERNAL_ERROR_RESPONSE,
 };
+
+/** The status codes of gRPC: https://grpc.io/docs/guides/status-codes/. */
+const GRPC_STATUS = { RESOURCE_EXHAUSTED: 8, FAILED_PRECONDITION: 9, ABORTED: 10, INTERNAL: 13, UNAVAILABLE: 14 };
 
 /** The requests whose error has gone to a filter of the application, which may pass it back to a LockErrorFilter. */
 const delegatedHosts = new WeakSet<ArgumentsHost>();
@@ -67,8 +71,9 @@ class AnyLockError {
  * | LockReentrancyError, LockConfigError: a programming error | 500 | |
  *
  * The `errorResponseFactory` option of LockModule customizes these responses. They are sent over HTTP, RPC, WebSockets
- * and GraphQL. On other transports, the caller receives the error itself. `docs/errors.md` describes each format. It
- * also explains where Nest needs `@UseFilters(LockErrorFilter)`, and which of your own filters run first.
+ * and GraphQL. Over gRPC, the three statuses become ABORTED, UNAVAILABLE and INTERNAL. On other transports, the caller
+ * receives the error itself. `docs/errors.md` describes each format. It also explains where Nest needs
+ * `@UseFilters(LockErrorFilter)`, and which of your own filters run first.
  *
  * If an HTTP response would have the status 500, and the application has a global catch-all filter, that filter
  * receives the error instead. It then responds, logs and reports as for any other unexpected error.
@@ -88,7 +93,7 @@ export class LockErrorFilter extends BaseExceptionFilter {
   }
 
   /** Sends the response, or lets Nest handle the error if the transport is unknown. */
-  override catch(error: LockError, host: ArgumentsHost): Observable<never> | void {
+  override catch(error: LockError, host: ArgumentsHost): Observable<undefined> | void {
     const transport = host.getType<string>();
     // If the filter returns undefined, Nest rethrows the error.
     if (!['http', 'rpc', 'ws', 'graphql'].includes(transport)) return undefined;
@@ -124,7 +129,7 @@ export class LockErrorFilter extends BaseExceptionFilter {
     this.respond(error, host, fallback);
   }
 
-  private respond(error: LockError, host: ArgumentsHost, response: LockErrorResponse): Observable<never> | void {
+  private respond(error: LockError, host: ArgumentsHost, response: LockErrorResponse): Observable<undefined> | void {
     const transport = host.getType<string>();
     this.logUnlessExpected(error, transport);
     const { status, code, message, retryAfterSeconds, details } = response;
@@ -136,8 +141,11 @@ export class LockErrorFilter extends BaseExceptionFilter {
         const body = { statusCode: status, message, code, ...details };
         return super.catch(new HttpException(body, status, { cause: error }), host);
       }
-      case 'rpc':
+      case 'rpc': {
+        const call = findGrpcCall(host);
+        if (call !== undefined) return sendGrpcError(host, call, { code: toGrpcStatus(status), message });
         return throwError(() => ({ message, ...fields, status: 'error' }));
+      }
       case 'ws':
         return sendException(host, { message, ...fields, status: 'error' });
       case 'graphql':
@@ -208,6 +216,23 @@ function validateResponse(response: unknown): LockErrorResponse {
   throw new LockConfigError(
     'errorResponseFactory must return { status, code, message, retryAfterSeconds?, details? }, with a status from 400 to 599 and details that are valid JSON',
   );
+}
+
+/** Converts an HTTP status, so that `errorResponseFactory` applies to gRPC too. */
+function toGrpcStatus(status: number): number {
+  if (status === HTTP_STATUS_LOCKED || status === HttpStatus.CONFLICT) return GRPC_STATUS.ABORTED;
+  if (status === HttpStatus.TOO_MANY_REQUESTS) return GRPC_STATUS.RESOURCE_EXHAUSTED;
+  if (status === HttpStatus.SERVICE_UNAVAILABLE) return GRPC_STATUS.UNAVAILABLE;
+  return status < HttpStatus.INTERNAL_SERVER_ERROR ? GRPC_STATUS.FAILED_PRECONDITION : GRPC_STATUS.INTERNAL;
+}
+
+function sendGrpcError(host: ArgumentsHost, call: GrpcCall, error: object): Observable<undefined> {
+  const [request, callback] = host.getArgs<unknown[]>();
+  if (request !== call) return throwError(() => error);
+  // With `@GrpcStreamCall`, the handler gets the call itself. Nest would not send the error, but end the process.
+  if (typeof callback === 'function') callback(error);
+  else call.emit('error', error);
+  return of(undefined);
 }
 
 interface WebSocketClient {

@@ -7,18 +7,35 @@ import {
   type OnApplicationBootstrap,
   type Type,
 } from '@nestjs/common';
-import { concatAll, defer, lastValueFrom, map, mergeMap, Observable, type ObservableInput } from 'rxjs';
+import {
+  catchError,
+  concatAll,
+  defer,
+  EMPTY,
+  lastValueFrom,
+  map,
+  mergeMap,
+  Observable,
+  type ObservableInput,
+  throwError,
+} from 'rxjs';
 import type { ForeignOptions, LockKeys } from '../core/api/lock-options.interface.js';
-import { ClientConnection } from '../invocation/client-connection.js';
+import { LockConfigError } from '../errors/lock-config.error.js';
+import { formatValue } from '../errors/messages.js';
+import { findGrpcCall, isGrpcStreamHandler } from '../interop/microservices.adapter.js';
+import { ClientConnection, isDisconnectError } from '../invocation/client-connection.js';
 import { injectLockService } from '../invocation/inject-lock-service.util.js';
 import { addLockDeclaration } from '../invocation/locked-metadata.util.js';
-import type { LockedOptions, LockSignal, OnBusy } from '../invocation/locked-options.interface.js';
-import { type Invocation, resolveLockedOptions } from '../invocation/resolve-invocation.js';
+import { type Invocation, LOCKED_OPTION_RULES, resolveLockedOptions } from '../invocation/resolve-invocation.js';
 import { runAsObservable, runAsPromise, toObservable } from '../invocation/result-handlers.js';
 import { ignoreErrors, type StreamScope } from '../invocation/stream-scope.js';
 import { isStream } from '../invocation/wrap-stream.js';
-import { hasMethod } from '../utils/validate-options.js';
-import { callHandlerInScope } from './wrap-route-handlers.js';
+import { FUNCTION_RULE, hasMethod, type OptionRules, validateOptions } from '../utils/validate-options.js';
+import type { LockInterceptorOptions } from './lock-interceptor-options.interface.js';
+import { describeGrpcStreamProblem } from './lock-interceptor.util.js';
+import { callHandlerInScope, detachFromOtherRequest, dispatch } from './track-handler.js';
+
+const OPTION_RULES: OptionRules<LockInterceptorOptions> = { ...LOCKED_OPTION_RULES, when: FUNCTION_RULE };
 
 /**
  * Creates an interceptor that runs a handler under a lock, so that requests with the same key run one at a time. Use it
@@ -28,7 +45,8 @@ import { callHandlerInScope } from './wrap-route-handlers.js';
  * const getCartKey = (context: ExecutionContext) => `cart:${context.switchToHttp().getRequest().user.id}`;
  * ```
  *
- * Then put `@UseInterceptors(LockInterceptor(getCartKey))` above the handler or the controller.
+ * Then put `@UseInterceptors(LockInterceptor(getCartKey))` above the handler. Above a controller, it locks every
+ * handler, unless the option `when` excludes some.
  *
  * The key function runs before the pipes, so it must parse a value from the path, the query or the body itself. As
  * strings, `7` and `07` get different locks.
@@ -36,8 +54,8 @@ import { callHandlerInScope } from './wrap-route-handlers.js';
  * If the key can be computed from the arguments of the handler, `@Locked` is simpler.
  *
  * The lock is held until the handler's promise, Observable or streamed response has finished. If an inner interceptor
- * emits a promise, the lock is held until that promise has settled, and its result is passed on. If an HTTP client
- * disconnects during the wait or during an upload before the handler, the handler does not run. If an interceptor
+ * emits a promise, the lock is held until that promise has settled, and its result is passed on. If a client of HTTP
+ * or gRPC gives up during the wait, or during an upload before the handler, the handler does not run. If an interceptor
  * abandons a running handler, the lock is held until the handler has finished. The exception is a handler that
  * declares an Observable as its return type: it is unsubscribed, which releases the lock immediately. A result that is
  * not an Observable or a stream is passed on after the lock has been released.
@@ -47,15 +65,18 @@ import { callHandlerInScope } from './wrap-route-handlers.js';
  * @param options The lock options. For example, `waitMs` sets how long a request waits for the lock, in milliseconds.
  * It defaults to the `waitMs` of LockModule, whose default is 20,000.
  *
- * @throws LockConfigError immediately if a key or an option is invalid, and at startup if the LockModule is missing. A
- * request fails with the same errors as a method with `@Locked`, and LockErrorFilter converts them to responses.
+ * @throws LockConfigError immediately if a key or an option is invalid, and at startup if the LockModule is missing or
+ * the lock cannot cover the handler, as for a stream from a gRPC client. A request fails with the same errors as a
+ * method with `@Locked`, and LockErrorFilter converts them to responses.
  */
 export function LockInterceptor(
   key: LockKeys | ((context: ExecutionContext) => LockKeys),
-  options: LockedOptions<OnBusy, LockSignal<[context: ExecutionContext]>> & ForeignOptions = {},
+  options: LockInterceptorOptions & ForeignOptions = {},
 ): Type<NestInterceptor> {
   const operation = 'LockInterceptor';
-  const lockedOptions = resolveLockedOptions(operation, key, options);
+  validateOptions(options, OPTION_RULES, operation);
+  const { when, ...lockOptions } = options;
+  const lockedOptions = resolveLockedOptions(operation, key, lockOptions);
   const { service, configError } = lockedOptions;
   if (configError !== undefined) throw configError;
   const transaction = Boolean(lockedOptions.options.transaction);
@@ -70,46 +91,88 @@ export function LockInterceptor(
     }
 
     intercept(context: ExecutionContext, next: CallHandler): Observable<unknown> {
-      const handler = context.getHandler();
-      const name = `${context.getClass().name}.${handler.name}`;
-      const invocation = {
-        lockedOptions: {
-          ...lockedOptions,
-          options: { ...lockedOptions.options, operation: options.operation ?? name },
-        },
-        operation: `${operation} of ${name}`,
-        instance: this,
-        getLockService,
-        args: [context],
-        ...getClientAndInput(context),
-      };
-      const callHandler = (scope: StreamScope, onPlainResult?: () => void) =>
-        callHandlerInScope(
-          { handler, operation: invocation.operation, client: invocation.client, scope, onPlainResult },
-          () => next.handle(),
-        ).pipe(
-          map((value) => awaitInScope(scope, value)),
-          concatAll(),
-        );
-      if (!transaction) {
-        return holdBackPlainResult((onPlainResult) =>
-          runAsObservable(invocation, (getScope) => callHandler(getScope(), onPlainResult)),
-        );
-      }
-      return defer(() =>
-        runAsPromise(invocation, (getScope) => waitForHandler(getScope(), callHandler(getScope()))),
-      ).pipe(mergeMap(toObservable));
+      const needsLock = when === undefined || evaluateCondition(when, context);
+      const values = needsLock ? runLocked(this, context, next) : defer(() => dispatch(context, next));
+      return detachFromOtherRequest(context, values);
     }
   }
+
+  function runLocked(interceptor: NestInterceptor, context: ExecutionContext, next: CallHandler): Observable<unknown> {
+    const name = getHandlerName(context);
+    const grpcCall = findGrpcCall(context);
+    if (grpcCall && isGrpcStreamHandler(context.getHandler()))
+      throw new LockConfigError(describeGrpcStreamProblem(name));
+    const invocation = {
+      lockedOptions: {
+        ...lockedOptions,
+        options: { ...lockedOptions.options, operation: options.operation ?? name },
+      },
+      operation: `${operation} of ${name}`,
+      instance: interceptor,
+      getLockService,
+      args: [context],
+      ...(grpcCall ? { client: ClientConnection.fromGrpcCall(grpcCall) } : getClientAndInput(context)),
+    };
+    const { client } = invocation;
+    const callHandler = (scope: StreamScope, onPlainResult?: () => void) =>
+      callHandlerInScope(context, next, {
+        interceptor,
+        operation: invocation.operation,
+        client,
+        scope,
+        onPlainResult,
+      }).pipe(
+        map((value) => awaitInScope(scope, value)),
+        concatAll(),
+      );
+    const values = transaction
+      ? defer(() => runAsPromise(invocation, (getScope) => waitForHandler(getScope(), callHandler(getScope())))).pipe(
+          mergeMap(toObservable),
+        )
+      : holdBackPlainResult((onPlainResult) =>
+          runAsObservable(invocation, (getScope) => callHandler(getScope(), onPlainResult)),
+        );
+    if (grpcCall === undefined) return values;
+    // Nobody waits for the response to a canceled call, and Nest would log the error.
+    return values.pipe(
+      catchError((error: unknown) =>
+        grpcCall.cancelled && isDisconnectError(error) ? EMPTY : throwError(() => error),
+      ),
+    );
+  }
+
   const { prototype } = KeyedLockInterceptor;
   const method = prototype.intercept;
   const getLockService = injectLockService(prototype, service, operation);
   addLockDeclaration(
     prototype,
-    { name: method.name, operation, method, locksMethod: true, isInterceptor: true, service, transaction, configError },
+    {
+      name: method.name,
+      operation,
+      method,
+      locksMethod: true,
+      isInterceptor: true,
+      isConditional: when !== undefined,
+      service,
+      transaction,
+      configError,
+    },
     { key, options, service },
   );
   return mixin(KeyedLockInterceptor);
+}
+
+function getHandlerName(context: ExecutionContext): string {
+  return `${context.getClass().name}.${context.getHandler().name}`;
+}
+
+/** @throws LockConfigError if `when` returns no boolean, because a missing result must not turn the lock off. */
+function evaluateCondition(when: (context: ExecutionContext) => unknown, context: ExecutionContext): boolean {
+  const result = when(context);
+  if (typeof result === 'boolean') return result;
+  throw new LockConfigError(
+    `LockInterceptor of ${getHandlerName(context)}: when must return true or false, but returned ${formatValue(result)}`,
+  );
 }
 
 /** Returns the result of a promise, and keeps the scope open for it. Nest would await it only after the release. */

@@ -1,4 +1,4 @@
-import type { Method } from './wrap-method.util.js';
+import type { Wrap } from './wrap-method.util.js';
 
 /** A wrapper that a method of a class needs. HandlerWrapper decides on which object the wrapper is defined. */
 export interface MethodWrapping {
@@ -6,5 +6,5 @@ export interface MethodWrapping {
   readonly purpose: 'client' | 'track';
   /** Whether a LockInterceptor of the class or a global one covers the method, regardless of its own decorators. */
   readonly isCoveredByClass?: boolean;
-  readonly wrap: (method: Method) => Method;
+  readonly wrap: Wrap;
 }

@@ -8,7 +8,7 @@
  * | `isDependencyTreeStatic`, `isTransient`                   | telling the scope of a class                     |
  * | `distance` of a module                                    | ordering the lifecycle hooks                     |
  * | `imports` of a module, and the order of the modules       | recognizing a lazy module                        |
- * | `INTERCEPTORS_METADATA`                                   | finding the handlers that LockInterceptor covers |
+ * | `INTERCEPTORS_METADATA`                                   | tracking the handlers of a LockInterceptor       |
  * | `SSE_METADATA`                                            | ending the wait of a disconnected `@Sse` client  |
  * | `PATH_METADATA`                                           | keeping the order of the routes                  |
  * | `FILTER_CATCH_EXCEPTIONS`, `getGlobalRequestFilters`      | passing the status 500 to a catch-all filter     |
@@ -138,6 +138,10 @@ function resolveForwardReference(token: unknown): unknown {
 /** Returns the classes and instances in the `@UseInterceptors` decorators of a class or a method. */
 export function getInterceptors(target: object): readonly object[] {
   return (Reflect.getMetadata(INTERCEPTORS_METADATA, target) as object[] | undefined) ?? [];
+}
+
+export function setInterceptors(method: object, interceptors: readonly object[]): void {
+  Reflect.defineMetadata(INTERCEPTORS_METADATA, interceptors, method);
 }
 
 export function isRoute(method: object): boolean {

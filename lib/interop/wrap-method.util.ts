@@ -2,6 +2,9 @@ import 'reflect-metadata';
 
 export type Method = (this: unknown, ...args: unknown[]) => unknown;
 
+/** Returns a wrapper that calls `method`. `original` has the metadata, which `method` lacks if it only delegates. */
+export type Wrap = (method: Method, original: Method) => Method;
+
 /**
  * The original method of each wrapper, and the purposes for which it has been wrapped. Several applications in one
  * process may share a class, and must not wrap its methods twice.
@@ -12,13 +15,13 @@ const wrappedMethods = new WeakMap<object, { readonly original: Method; readonly
  * Defines a wrapper of a method on `target`, at most once per purpose. If `target` inherits the method, its prototype
  * stays unchanged. Call this function before Nest reads the method.
  */
-export function wrapMethod(target: object, name: string, purpose: string, wrap: (method: Method) => Method): void {
+export function wrapMethod(target: object, name: string, purpose: string, wrap: Wrap): void {
   const method = findMethod(target, name);
   if (method === undefined) return;
   const isOwn = Object.hasOwn(target, name);
   const purposes = (isOwn ? wrappedMethods.get(method)?.purposes : undefined) ?? [];
   if (purposes.includes(purpose)) return;
-  const wrapper = wrap(isOwn ? method : delegateToPrototype(target, name));
+  const wrapper = wrap(isOwn ? method : delegateToPrototype(target, name), method);
   copyMethodMetadata(wrapper, method);
   wrappedMethods.set(wrapper, { original: unwrapMethod(method), purposes: [...purposes, purpose] });
   Object.defineProperty(target, name, { value: wrapper, writable: true, configurable: true });
@@ -49,11 +52,12 @@ function delegateToPrototype(target: object, name: string): Method {
 /**
  * Copies the metadata and the own properties of a method, including its name and length, to its wrapper. Nest reads
  * guards, routes and schedules from the function that it finds on the class, which is now the wrapper. Other decorators
- * may also have stored properties on the method.
+ * may also have stored properties on the method. The metadata that the wrapper already has is kept.
  */
 export function copyMethodMetadata(wrapper: object, method: (...args: never[]) => unknown): void {
-  for (const key of Reflect.getOwnMetadataKeys(method)) {
-    Reflect.defineMetadata(key, Reflect.getOwnMetadata(key, method), wrapper);
+  // A route of an oRPC router inherits its guards from another function.
+  for (const key of Reflect.getMetadataKeys(method)) {
+    if (!Reflect.hasOwnMetadata(key, wrapper)) Reflect.defineMetadata(key, Reflect.getMetadata(key, method), wrapper);
   }
   const { prototype: _, ...properties } = Object.getOwnPropertyDescriptors(method);
   Object.defineProperties(wrapper, properties);

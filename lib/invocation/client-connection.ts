@@ -1,5 +1,7 @@
 import { HttpException } from '@nestjs/common';
 import { Observable } from 'rxjs';
+import type { GrpcCall } from '../interop/microservices.adapter.js';
+import { hasRequestBody } from '../utils/has-request-body.js';
 
 /** The socket of an HTTP/1 request, the stream of an HTTP/2 request, or the plain object of a serverless adapter. */
 interface Connection {
@@ -22,7 +24,12 @@ export interface HttpRequest {
 /** The status that nginx logs for a request whose client has disconnected. */
 const CLIENT_CLOSED_REQUEST = 499;
 
-/** The connection of an HTTP request. The client may close it at any time. */
+/** Returns whether `ClientConnection.onDisconnect` has created this error. */
+export function isDisconnectError(error: unknown): boolean {
+  return error instanceof HttpException && error.getStatus() === CLIENT_CLOSED_REQUEST;
+}
+
+/** The connection of an HTTP request or a gRPC call. The client may close it at any time. */
 export class ClientConnection {
   private readonly request: HttpRequest;
   private readonly connection: Connection | undefined;
@@ -32,11 +39,22 @@ export class ClientConnection {
     this.connection = this.request.stream ?? this.request.socket;
   }
 
+  /** Returns a connection that closes when the client cancels the call, or when its deadline has passed. */
+  static fromGrpcCall(call: GrpcCall): ClientConnection {
+    const stream: Connection = {
+      get destroyed() {
+        return call.cancelled;
+      },
+      once: (_event, listener) => call.once('cancelled', listener),
+      removeListener: (_event, listener) => call.removeListener('cancelled', listener),
+    };
+    return new ClientConnection({ stream });
+  }
+
   /** Whether the request has a body that the application has not read to its end. */
   get isUploading(): boolean {
     const { headers = {}, readableEnded, stream } = this.request;
-    const hasBody =
-      Number(headers['content-length']) > 0 || 'transfer-encoding' in headers || stream?.endAfterHeaders === false;
+    const hasBody = hasRequestBody(headers) || stream?.endAfterHeaders === false;
     return hasBody && readableEnded === false;
   }
 

@@ -39,6 +39,8 @@ export interface LockDeclaration {
   readonly locksMethod: boolean;
   /** Whether the method is that of a LockInterceptor. */
   readonly isInterceptor?: boolean;
+  /** Whether a LockInterceptor has the option `when`. */
+  readonly isConditional?: boolean;
   /** The method as it was before the lock decorator wrapped it. */
   readonly originalMethod?: unknown;
   /** The name of the LockModule whose locks the method uses. */

@@ -29,7 +29,7 @@ export interface ResolvedLockedOptions {
 }
 
 const [, isAbortSignal] = RUN_OPTION_RULES.signal;
-const OPTION_RULES: OptionRules<LockedOptions> = {
+export const LOCKED_OPTION_RULES: OptionRules<LockedOptions> = {
   ...RUN_OPTION_RULES,
   signal: ['an AbortSignal or a function', (value) => typeof value === 'function' || isAbortSignal(value)],
   onBusy: [
@@ -74,7 +74,7 @@ export function resolveLockedOptions(
 ): ResolvedLockedOptions {
   let lockedOptions: ResolvedLockedOptions = { options: {}, onBusy: 'throw', service: DEFAULT_MODULE_NAME, keys: [] };
   const configError = captureConfigError(operation, () => {
-    validateOptions(options, OPTION_RULES);
+    validateOptions(options, LOCKED_OPTION_RULES);
     const { onBusy = 'throw', service = DEFAULT_MODULE_NAME, signal, ...rest } = options;
     const isSignalFunction = typeof signal === 'function';
     const waitMs = rest.waitMs ?? (onBusy === 'throw' ? undefined : 0);

@@ -5,7 +5,7 @@ import { Server, type Socket } from 'node:net';
 import { performance } from 'node:perf_hooks';
 import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises';
 import { getOpenResponse } from '../interop/node-http.adapter.js';
-import { ClientConnection } from '../invocation/client-connection.js';
+import { hasRequestBody } from '../utils/has-request-body.js';
 import { TransientMap } from '../utils/transient-map.js';
 
 type Response = ServerResponse | Http2ServerResponse;
@@ -223,7 +223,7 @@ function setConnectionCloseHeader(response: Response): void {
   const { req: request } = response;
   if (request.httpVersionMajor >= 2) return;
   const setHeader = (): void => void (response.headersSent || response.setHeader('Connection', 'close'));
-  if (!request.complete && new ClientConnection(request).isUploading) request.prependOnceListener('end', setHeader);
+  if (!request.complete && hasRequestBody(request.headers)) request.prependOnceListener('end', setHeader);
   else setHeader();
 }
 

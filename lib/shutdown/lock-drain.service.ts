@@ -1,5 +1,10 @@
 import { Server } from 'node:net';
-import { type BeforeApplicationShutdown, Logger, type OnApplicationBootstrap, type OnApplicationShutdown } from '@nestjs/common';
+import {
+  type BeforeApplicationShutdown,
+  Logger,
+  type OnApplicationBootstrap,
+  type OnApplicationShutdown,
+} from '@nestjs/common';
 import type { HttpAdapterHost, ModulesContainer } from '@nestjs/core';
 import { INTERNALS } from '../core/api/internals.js';
 import { getLockModules, getLockServices } from '../get-lock-modules.util.js';

@@ -1,3 +1,4 @@
+import { AsyncResource } from 'node:async_hooks';
 import { describe, expect, it } from '@jest/globals';
 import {
   type CallHandler,
@@ -8,18 +9,24 @@ import {
   Get,
   Injectable,
   type MessageEvent,
+  type MiddlewareConsumer,
+  Module,
   type NestInterceptor,
+  type NestModule,
+  Param,
   type PipeTransform,
   Post,
   Query,
   Scope,
   Sse,
   StreamableFile,
+  type Type,
   UnauthorizedException,
   UseGuards,
   UseInterceptors,
 } from '@nestjs/common';
-import { concatWith, lastValueFrom, map, Observable, of, Subject, timeout, toArray } from 'rxjs';
+import { DiscoveryService, ModulesContainer } from '@nestjs/core';
+import { concatWith, lastValueFrom, map, Observable, of, retry, Subject, timeout, toArray } from 'rxjs';
 import { LockConfigError, LockInterceptor, LockModule, LockService, type TransactionRunner } from 'nestjs-locked';
 import {
   flushEventLoop,
@@ -409,3 +416,113 @@ it.each([{}, { transaction: true }])(
     expect(calls).toBe(0);
   },
 );
+
+describe('the option when', () => {
+  const getId = (context: ExecutionContext): unknown => context.switchToHttp().getRequest().params.id;
+
+  async function start(when: (context: ExecutionContext) => boolean, log?: LogCollector): Promise<HttpClient> {
+    @Controller()
+    @UseInterceptors(LockInterceptor((context) => `invoice:${getId(context)}`, { when }))
+    class Invoices {
+      @Get(['', ':id'])
+      async find(): Promise<string> {
+        return LockService.current()?.key ?? 'no lock';
+      }
+    }
+    return startHttpApp({ imports: [LockModule.forRoot()], controllers: [Invoices] }, log);
+  }
+
+  it('leaves a request alone, and does not call its key function', async () => {
+    const http = await start((context) => getId(context) !== undefined);
+    expect([await (await http('/')).text(), await (await http('/7')).text()]).toEqual(['no lock', 'invoice:7']);
+  });
+
+  it.each([undefined, 0, Promise.resolve(false)])('does not run the handler if it returns %p', async (result) => {
+    const log = new LogCollector();
+    const http = await start(() => result as never, log);
+    expect((await http('/7')).status).toBe(500);
+    expect(String(log.errors)).toContain('LockInterceptor of Invoices.find: when must return true or false');
+  });
+});
+
+describe('a request that continues in the async context of an earlier one', () => {
+  /** Like a connection of a pool, which runs each callback in the context that has opened it. */
+  let connection: AsyncResource | undefined;
+  const query = (callback: () => void): void => (connection ? connection.runInAsyncScope(callback) : callback());
+  const middleware = (_request: unknown, _response: unknown, next: () => void): void => query(next);
+  const queryFirst: NestInterceptor = {
+    intercept: (_context, next) => new Observable((subscriber) => query(() => next.handle().subscribe(subscriber))),
+  };
+  let section: CriticalSection;
+
+  async function start(lock: Type<NestInterceptor>, ...inner: NestInterceptor[]): Promise<HttpClient> {
+    connection = undefined;
+    section = new CriticalSection();
+
+    @Controller()
+    class Orders {
+      @Get(':id')
+      @UseInterceptors(lock, ...inner)
+      async ship(@Param('id') id: string): Promise<string> {
+        connection ??= new AsyncResource('connection');
+        await section.run();
+        return id;
+      }
+    }
+
+    @Module({ controllers: [Orders] })
+    class OrdersModule implements NestModule {
+      configure(consumer: MiddlewareConsumer): void {
+        if (inner.length === 0) consumer.apply(middleware).forRoutes(Orders);
+      }
+    }
+    return startHttpApp({ imports: [LockModule.forRoot(), OrdersModule] });
+  }
+
+  const isLocked = (context: ExecutionContext): boolean => context.switchToHttp().getRequest().params.id !== '3';
+
+  it.each([
+    ['a middleware', []],
+    ['an inner interceptor', [queryFirst]],
+  ])('is served after %s, with a lock or without', async (_name, inner) => {
+    const http = await start(LockInterceptor('order', { when: isLocked }), ...inner);
+    section.open();
+    for (const id of ['1', '2', '3']) expect(await (await http(`/${id}`)).text()).toBe(id);
+  });
+
+  it.each([false, true])('waits for the lock of that request (reentrant: %s)', async (reentrant) => {
+    const http = await start(LockInterceptor('order', { reentrant }));
+    const first = http('/1');
+    await until(() => section.entryCount === 1);
+    let hasEnded = false;
+    const second = http('/2').finally(() => (hasEnded = true));
+    const isWaiting = async () => (await getQueueCounts(http.app.get(LockService), 'order')).waiters === 1;
+    await until(async () => hasEnded || section.entryCount === 2 || (await isWaiting()));
+    section.open();
+    expect([(await first).status, (await second).status, section.maxConcurrent]).toEqual([200, 200, 1]);
+  });
+
+  it('can call the handler directly', async () => {
+    const http = await start(LockInterceptor('order'));
+    section.open();
+    await http('/1');
+    const [orders] = new DiscoveryService(http.app.get(ModulesContainer)).getControllers();
+    expect(await connection?.runInAsyncScope(() => orders?.instance.ship('2'))).toBe('2');
+  });
+});
+
+it.each(['inner', 'outer'])('lets an %s interceptor retry the handler', async (position) => {
+  const again: NestInterceptor = { intercept: (_context, next) => next.handle().pipe(retry(1)) };
+  const keys: unknown[] = [];
+
+  @Controller()
+  class Orders {
+    @Get()
+    @UseInterceptors(...(position === 'inner' ? [LockInterceptor('order'), again] : [again, LockInterceptor('order')]))
+    async ship(): Promise<void> {
+      if (keys.push(LockService.current()?.key) === 1) throw new ConflictException();
+    }
+  }
+  const http = await startHttpApp({ imports: [LockModule.forRoot()], controllers: [Orders] });
+  expect([(await http('/')).status, keys]).toEqual([200, ['order', 'order']]);
+});

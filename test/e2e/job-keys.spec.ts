@@ -1,5 +1,5 @@
 import { beforeEach, describe, expect, it, jest } from '@jest/globals';
-import { applyDecorators, Injectable } from '@nestjs/common';
+import { applyDecorators, Injectable, mixin } from '@nestjs/common';
 import { Cron, ScheduleModule } from '@nestjs/schedule';
 import { Locked, LockModule, LockService, OnOneInstance, WithoutOverlapping } from 'nestjs-locked';
 import { getStartupProblems, startApp } from '../support/applications/apps.js';
@@ -58,4 +58,23 @@ describe('@WithoutOverlapping', () => {
 
 it('a job with waitForCompletion can lock its own key', async () => {
   expect(await runOneTick([Locked('sync'), job], true)).toEqual(['sync']);
+});
+
+describe('a job in a class from mixin()', () => {
+  function createMixin(decorators: readonly Function[]) {
+    const metadata = createJob(decorators);
+    return { ...metadata, providers: metadata.providers.map(mixin) };
+  }
+
+  it.each([OnOneInstance, WithoutOverlapping])('fails the start if %p has no key', async (Decorator) => {
+    expect(await getStartupProblems(createMixin([Decorator()]))).toEqual([
+      expect.stringMatching(/^Catalog\.sync: its class has another name in each process.*Set key/),
+    ]);
+  });
+
+  it('runs with a key', async () => {
+    await startApp(createMixin([WithoutOverlapping(), job]));
+    await jest.advanceTimersByTimeAsync(60_000);
+    expect(runs).toEqual(['sync']);
+  });
 });

@@ -335,10 +335,13 @@ describe('forRootAsync', () => {
   });
 });
 
-type LockedOptions = Parameters<typeof LockInterceptor>[1];
+type InterceptorOptions = NonNullable<Parameters<typeof LockInterceptor>[1]>;
+type LockedOptions = Omit<InterceptorOptions, 'when'>;
 const LOCKED = { ...RUN, onBusy: 'wait', service: SECRET_URL };
 
-describeOptions('LockInterceptor', (options: LockedOptions) => LockInterceptor('a', options), { wrong: LOCKED });
+describeOptions('LockInterceptor', (options: InterceptorOptions) => LockInterceptor('a', options), {
+  wrong: { ...LOCKED, when: true },
+});
 describeOptions('@Locked', (options: LockedOptions) => startWithMethod(Locked('a', options as never) as never), {
   wrong: LOCKED,
 });

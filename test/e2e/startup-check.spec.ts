@@ -1,5 +1,6 @@
 import { beforeAll, beforeEach, describe, expect, it, jest } from '@jest/globals';
 import {
+  applyDecorators,
   Controller,
   Inject,
   Injectable,
@@ -11,6 +12,7 @@ import {
 } from '@nestjs/common';
 import * as core from '@nestjs/core';
 import { ModuleRef, REQUEST } from '@nestjs/core';
+import { GrpcMethod, GrpcStreamCall, GrpcStreamMethod } from '@nestjs/microservices';
 import { Cron, ScheduleModule, SchedulerRegistry } from '@nestjs/schedule';
 import {
   LeaderElection,
@@ -210,6 +212,63 @@ describe('an override without @Locked', () => {
     expect(found).toEqual([
       expect.stringMatching(/^Between\.visit overrides Base\.visit, but does not repeat its lock decorator/),
     ]);
+  });
+
+  it('gets advice with which a call of super works', async () => {
+    function createOrders(baseOptions: { reentrant?: true }, ...decorators: MethodDecorator[]) {
+      class Base {
+        @Locked('order', baseOptions)
+        async update(): Promise<string> {
+          return 'updated';
+        }
+      }
+
+      @Injectable()
+      class Orders extends Base {
+        @applyDecorators(...decorators)
+        override async update(): Promise<string> {
+          return super.update();
+        }
+      }
+      return Orders;
+    }
+    expect(await warnings({ providers: [createOrders({})] })).toEqual([
+      expect.stringMatching(/Repeat the decorator.*also set reentrant: true on Base\.update\.$/),
+    ]);
+    const Orders = createOrders({ reentrant: true }, Locked('order') as MethodDecorator);
+    const app = await startApp(withLocks({ providers: [Orders] }));
+    expect(await app.get(Orders).update()).toBe('updated');
+  });
+});
+
+describe.each([GrpcStreamMethod, GrpcStreamCall])('a handler with %p', (GrpcStream) => {
+  function createBank(decorators: readonly Function[], ...interceptors: Type[]): ModuleMetadata {
+    @Controller()
+    @UseInterceptors(...interceptors)
+    class Bank {
+      @applyDecorators(...(decorators as MethodDecorator[]))
+      async deposit(): Promise<void> {}
+
+      @GrpcMethod()
+      @Locked('wallet')
+      async pay(): Promise<void> {}
+    }
+    return { controllers: [Bank] };
+  }
+
+  it.each([
+    ['@Locked below it', () => createBank([Locked('wallet'), GrpcStream()])],
+    ['@Locked above it', () => createBank([GrpcStream(), Locked('wallet')])],
+    ['LockInterceptor', () => createBank([GrpcStream(), UseInterceptors(LockInterceptor('wallet'))])],
+    ['LockInterceptor on its class', () => createBank([GrpcStream()], LockInterceptor('wallet'))],
+  ])('fails the start with %s', async (_name, create) => {
+    expect(await problems(create())).toEqual([
+      expect.stringMatching(/^Bank\.deposit receives a stream from a gRPC client.*Lock a method of a service/),
+    ]);
+  });
+
+  it('starts if the LockInterceptor of its class has the option when', async () => {
+    expect(await warnings(createBank([GrpcStream()], LockInterceptor('wallet', { when: () => false })))).toEqual([]);
   });
 });
 

@@ -32,6 +32,13 @@ describe('a lock service without LockModule', () => {
     expect(lines[1]).toMatch(/^Lock "d" was lost/);
   });
 
+  it('escapes the characters of a key that could forge a line', async () => {
+    await locks.acquire('é\n\u009b\u2028\u2029\u202e\u2066', { maxHoldMs: 1 });
+    await world.clock.advance(1);
+    await nextTurn();
+    expect(lines).toEqual([expect.stringContaining(String.raw`"é\n\u009b\u2028\u2029\u202e\u2066"`)]);
+  });
+
   it('logs a lock that the backend loses while the service closes', async () => {
     const call = trackPromise(locks.run('k', () => world.after(5 * LEASE)));
     await flushPromises();

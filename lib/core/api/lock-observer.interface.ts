@@ -58,9 +58,8 @@ export interface LockObserver {
   onLeaderFailed?(failure: LeaderFailure): void;
   /** `drainMs` is over, and callers still hold these keys. */
   onOverdue?(keys: readonly string[]): void;
-  /**
-   * The backend may soon be unreachable, so this is the time for a last write. It is called before the application
-   * closes its clients, and again when the close has abandoned the remaining locks.
-   */
+  /** The application may soon close a client that it has lent to the backend. Locks are still granted. */
   onStopping?(): void;
+  /** The close has abandoned the remaining locks. This is the time for a last write. */
+  onClosing?(): void;
 }

@@ -242,7 +242,7 @@ export class Lifecycle {
     // although a part of its work is still running.
     this.rejectWaiters(Infinity);
     for (const { holders } of this.queues.values()) holders.abandon();
-    runtime.notify((observer) => observer.onStopping?.());
+    runtime.notify((observer) => observer.onClosing?.());
     const cleanupDeadline = runtime.clock.now() + this.cleanupTimeoutMs;
     await waitWithTimeout(runtime.timers, this.cleanupTimeoutMs, runtime.pendingWrites.wait());
     runtime.advanceTo('closed');

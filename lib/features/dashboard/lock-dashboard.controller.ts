@@ -3,6 +3,7 @@ import { Get, Inject, Logger, type OnModuleInit, Param, Post, Req, Res, SetMetad
 import { ModuleRef } from '@nestjs/core';
 import { LockConfigError } from '../../errors/lock-config.error.js';
 import { isLockError } from '../../errors/lock.error.js';
+import { stringifyForLog } from '../../errors/messages.js';
 import type { LockScanner } from '../diagnostics/survey/lock-scanner.js';
 import { ASSETS } from './assets.js';
 import type { FrameworkRequest } from './guards/framework-request.interface.js';
@@ -118,10 +119,10 @@ export class LockDashboardController implements OnModuleInit {
     scanner.invalidate();
     if (wasReleased) {
       const { process: processInfo, reservation } = holder;
-      const reservationText = reservation === undefined ? '' : `, reserved by ${JSON.stringify(reservation.owner)}`;
+      const reservationText = reservation === undefined ? '' : `, reserved by ${stringifyForLog(reservation.owner)}`;
       this.logger.warn(
-        `Lock ${JSON.stringify(key)} of service ${service}: ${user} has freed the key on the lock dashboard. ` +
-          `Its holder was claim ${claim} of ${JSON.stringify(processInfo ?? 'an unknown process')}${reservationText}`,
+        `Lock ${stringifyForLog(key)} of service ${service}: ${user} has freed the key on the lock dashboard. ` +
+          `Its holder was claim ${claim} of ${stringifyForLog(processInfo ?? 'an unknown process')}${reservationText}`,
       );
     }
     return wasReleased;
@@ -139,7 +140,7 @@ function describeUser({ ip, socket, user }: FrameworkRequest): string {
   const identifier = [username, email, name, id, sub].find(
     (value) => typeof value === 'string' || typeof value === 'number',
   );
-  return `${identifier === undefined ? 'a user' : JSON.stringify(identifier)} at ${ip ?? socket?.remoteAddress}`;
+  return `${identifier === undefined ? 'a user' : stringifyForLog(identifier)} at ${ip ?? socket?.remoteAddress}`;
 }
 
 /** Sends a response with the security headers, bypassing Express or Fastify. */

@@ -65,7 +65,7 @@ describe.each(PEER_APPLICATIONS)('an application with Nest $nest', ({ nest, depe
   beforeAll(() => {
     const ofNest = ['common', 'core', 'platform-express'].map((name) => [`@nestjs/${name}`, nest]);
     installation.install({ ...Object.fromEntries(ofNest), ...dependencies, 'nestjs-locked': `file:${tarball}` });
-    for (const file of ['peers.mjs', 'frozen-date.mjs']) {
+    for (const file of ['peers.mjs', 'decorate.mjs', 'frozen-date.mjs']) {
       installation.copy(join(import.meta.dirname, 'application', file), file);
     }
   });

@@ -1,10 +1,13 @@
+import { once } from 'node:events';
 import { setImmediate } from 'node:timers/promises';
 import { describe, expect, it, jest } from '@jest/globals';
-import type { ExecutionContext } from '@nestjs/common';
+import { type ExecutionContext, Injectable } from '@nestjs/common';
 import { APP_GUARD } from '@nestjs/core';
-import { LockService } from 'nestjs-locked';
+import { Locked, LockService } from 'nestjs-locked';
 import { BonusController } from '../../../docs/snippets/locking/bonus.controller.js';
 import { InterestService } from '../../../docs/snippets/locking/interest.service.js';
+import { InvoicesController } from '../../../docs/snippets/locking/invoices.controller.js';
+import { InvoicesRepository } from '../../../docs/snippets/locking/invoices.repository.js';
 import { OrdersRepository } from '../../../docs/snippets/locking/orders.repository.js';
 import { OrdersService } from '../../../docs/snippets/locking/orders.service.js';
 import { ReportsService } from '../../../docs/snippets/locking/reports.service.js';
@@ -81,6 +84,43 @@ describe('docs/locking.md', () => {
       const calls = Promise.all([wallets.deposit(7, 5), wallets.deposit(7, 5), wallets.getBalance(7)]);
       await reader.release();
       expect(await calls).toEqual([undefined, undefined, 10]);
+    });
+  });
+
+  it('locks one key for a default parameter that the key function repeats', async () => {
+    @Injectable()
+    class Wallets {
+      @Locked((id: number, currency = 'EUR') => `wallet:${id}:${currency}`)
+      async deposit(_id: number, _currency = 'EUR'): Promise<unknown> {
+        return LockService.current()?.key;
+      }
+    }
+    await withApplication(createRootModule({ providers: [Wallets] }), async (app) => {
+      const keys = await Promise.all([app.get(Wallets).deposit(7), app.get(Wallets).deposit(7, 'EUR')]);
+      expect(keys).toEqual(['wallet:7:EUR', 'wallet:7:EUR']);
+    });
+  });
+
+  it('keeps the key of a canceled export until its generator has stopped', async () => {
+    const module = createRootModule({ controllers: [InvoicesController], providers: [InvoicesRepository] });
+    await withApplication(module, async (app) => {
+      const [locks, invoices, url] = [app.get(LockService), app.get(InvoicesRepository), await app.getUrl()];
+      const markExported = invoices.markExported.bind(invoices);
+      const [marked, database] = [[] as number[], new EventTarget()];
+      jest.spyOn(invoices, 'markExported').mockImplementation(async (id) => {
+        if (marked.push(id) === 2) await once(database, 'responds');
+        await markExported(id);
+      });
+      const request = once(app.getHttpServer(), 'request');
+      const { body } = await fetch(`${url}/invoices/export`);
+      const [, response] = await request;
+      await Promise.all([body?.cancel(), once(response, 'close')]);
+      const second = fetch(`${url}/invoices/export`);
+      const isWaiting = async () => (await locks.inspect('invoice-export')).waiters.length === 1;
+      await until('the second export has arrived', async () => marked.length > 2 || (await isWaiting()));
+      database.dispatchEvent(new Event('responds'));
+      await (await second).text();
+      expect(marked).toEqual([1, 2, 3]);
     });
   });
 });

@@ -85,7 +85,9 @@ async function deploy(settings: Settings) {
       slowUpload: upload('/upload'),
       unreadUpload: upload('/unread-upload'),
     };
-    const results = Promise.all(Object.entries(transfers).map(async ([name, size]) => [name, await size.catch(String)]));
+    const results = Promise.all(
+      Object.entries(transfers).map(async ([name, size]) => [name, await size.catch(String)]),
+    );
     await waitForLines('request', Object.keys(transfers).length);
     const stopped = application.stop('SIGTERM');
     const bytes = { idle, ...Object.fromEntries(await results) };

@@ -77,7 +77,9 @@ class AppModule {}
 const https = tls && { cert: readFileSync(tls.cert), key: readFileSync(tls.key) };
 
 function createFastifyAdapter(): FastifyAdapter {
-  const adapter = new FastifyAdapter({ ...(https && { https }), ...(isHttp2 && { http2: true }) });
+  const adapter = isHttp2
+    ? new FastifyAdapter({ http2: true, ...(https && { https }) })
+    : new FastifyAdapter(https && { https });
   adapter.getInstance().addContentTypeParser('application/octet-stream', (_request, _body, done) => done(null));
   return adapter;
 }

@@ -56,7 +56,8 @@ interface Callers {
  * Polls the state of a lock service twice a second, and writes a process report every three seconds while the service
  * is in use.
  *
- * When the service goes idle or stops, the reporter writes a last report that says so, and then sends nothing.
+ * When the service goes idle or stops, the reporter writes a last report that says so, and then sends nothing. A
+ * service that shuts down counts as stopped only while it holds no lock, so that a kill does not go unnoticed.
  */
 export class ProcessReporter implements LockObserver {
   private interval: NodeJS.Timeout | undefined = undefined;
@@ -66,8 +67,8 @@ export class ProcessReporter implements LockObserver {
   /** Whether the backend may have a report that calls this process working, so that its silence would be an alarm. */
   private owesLastReport = false;
   private hasLastWriteFailed = false;
-  /** Whether the shutdown has ended the regular reports. */
-  private isStopped = false;
+  /** During a shutdown, the process is `stopping` while it holds locks, and otherwise `stopped`. */
+  private stage: 'open' | 'stopping' | 'stopped' = 'open';
   /** The value of `CallCounter.failureCount` at the time of the last report. */
   private reportedFailureCount = 0;
   /** The version of the report's record after the last successful write. */
@@ -124,21 +125,21 @@ export class ProcessReporter implements LockObserver {
     this.leaderFailures = [{ ...failure, at }, ...others].slice(0, MAX_LEADER_FAILURES);
   }
 
-  /**
-   * Ends the regular reports, and reports that the process has stopped. The shutdown waits for that write. A process
-   * that has not reported so far, or has already stopped, writes only if it has a new failure to tell.
-   */
   onStopping(): void {
-    const { taskRuntime } = this.source;
+    this.recordActivity();
+    if (this.stage === 'open') this.stage = 'stopping';
+    if (!this.holdsLocks) this.reportStop();
+  }
+
+  /** Does not wait for the next poll, because a hook that has released the last lock may close the client at once. */
+  onCallEnded(): void {
+    if (this.stage === 'stopping' && !this.holdsLocks) this.reportStop();
+  }
+
+  onClosing(): void {
     clearInterval(this.interval);
     this.recordActivity();
-    const isDue = (this.owesLastReport && !this.isStopped) || this.calls.failureCount !== this.reportedFailureCount;
-    this.isStopped = true;
-    if (!isDue) return;
-    const pendingWrite = taskRuntime.addPendingWrite();
-    this.lastReportSent = Promise.all([this.lastReportSent, this.writeInFlight])
-      .then(() => this.sendReport('stopped'))
-      .then(() => pendingWrite.done());
+    this.reportStop();
   }
 
   /** Returns the current report if the backend has refused the last one, so that this process can still show it. */
@@ -162,7 +163,14 @@ export class ProcessReporter implements LockObserver {
       this.pollsUntilReport = 0;
       this.hasLostLockInPause = false;
     }
-    if (this.pollsUntilReport <= 0 && this.writeInFlight === undefined && !this.isStopped) this.updateReport();
+    if (this.writeInFlight !== undefined) return;
+    if (this.stage !== 'open') this.updateReportInShutdown();
+    else if (this.pollsUntilReport <= 0) this.updateReport();
+  }
+
+  private get holdsLocks(): boolean {
+    for (const { holder } of this.source.localState.listKeys()) if (holder !== undefined) return true;
+    return false;
   }
 
   /**
@@ -196,6 +204,30 @@ export class ProcessReporter implements LockObserver {
     this.lastCallCount = this.calls.callCount;
     this.lastResponseCount = this.source.localState.responseCount;
     if (isWorking || this.owesLastReport) void this.sendReport(isWorking ? 'working' : 'idle');
+  }
+
+  private updateReportInShutdown(): void {
+    if (!this.holdsLocks) {
+      if (this.stage === 'stopping') this.reportStop();
+    } else if (this.stage === 'stopped' || this.pollsUntilReport <= 0) {
+      this.stage = 'stopping';
+      this.updateReport();
+    }
+  }
+
+  /**
+   * Reports that the process has stopped. The shutdown waits for that write. A process that has not reported so far, or
+   * has already stopped, writes only if it has a new failure to tell.
+   */
+  private reportStop(): void {
+    const hasNewFailure = this.calls.failureCount !== this.reportedFailureCount;
+    const isDue = (this.owesLastReport && this.stage !== 'stopped') || hasNewFailure;
+    this.stage = 'stopped';
+    if (!isDue) return;
+    const pendingWrite = this.source.taskRuntime.addPendingWrite();
+    this.lastReportSent = Promise.all([this.lastReportSent, this.writeInFlight])
+      .then(() => this.sendReport('stopped'))
+      .then(() => pendingWrite.done());
   }
 
   /**

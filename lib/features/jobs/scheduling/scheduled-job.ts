@@ -30,6 +30,9 @@ interface DecoratorConfig extends OnOneInstanceOptions<never> {
 
 const logger = new Logger('LockModule');
 
+/** Nest's `mixin()` names a class with 21 random hexadecimal digits. Other helpers use a UUID. */
+const RANDOM_CLASS_NAME = /[\da-f]{21}|[\da-f]{8}(-[\da-f]{4}){3}-[\da-f]{12}/;
+
 /** The methods with `@OnOneInstance` of each provider instance, by their names. */
 const jobsByInstance = new ProviderMap<Map<string | symbol, ScheduledJob>>();
 
@@ -136,7 +139,7 @@ function describeDecorator(
     captureConfigError(operation, () => {
       if (typeof key === 'string') normalizeFixedKeys(key).forEach(validateJobKey);
     });
-  const getDefaultKey = (instance: object): string => findJob?.()?.getKey(instance) ?? getOperation(instance, name);
+  const getDefaultKey = (instance: object): string => findJob?.()?.getKey(instance) ?? getKeyFromClass(instance, name);
   const isNamedByClass = (): boolean => key === undefined && (findJob?.()?.isNamedByClass?.() ?? true);
   const resolveKey = key === undefined ? getDefaultKey : createKeyResolver(key);
   const getKey = (instance: object): string => {
@@ -238,6 +241,15 @@ export class ScheduledJob {
     this.overlapGuard ??= new OverlapGuard(config.getLockManager(instance), getCompletionKey(job), this.operation, job);
     return this.overlapGuard.run(callMethod, this.currentRun);
   }
+}
+
+/** @throws LockConfigError if the class has a random name, because each replica would then lock another key. */
+function getKeyFromClass(instance: object, name: string | symbol): string {
+  if (!RANDOM_CLASS_NAME.test(instance.constructor.name)) return getOperation(instance, name);
+  throw new LockConfigError(
+    'its class has another name in each process, as after mixin(), so the replicas would not exclude each other. Set ' +
+      'key in its decorator.',
+  );
 }
 
 /**

@@ -3,7 +3,7 @@
 import 'reflect-metadata';
 import { mock } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { Controller, Get, Inject, Injectable, Module } from '@nestjs/common';
+import { Controller, Get, Inject, Injectable } from '@nestjs/common';
 import { LazyModuleLoader, NestFactory, REQUEST } from '@nestjs/core';
 import { Cron, Interval, ScheduleModule, SchedulerRegistry, Timeout } from '@nestjs/schedule';
 import { HealthCheckService, TerminusModule } from '@nestjs/terminus';
@@ -27,25 +27,13 @@ import { LockTelemetryModule } from 'nestjs-locked/opentelemetry';
 import { RedisBackend } from 'nestjs-locked/redis';
 import { LockHealthIndicator } from 'nestjs-locked/terminus';
 import { createClient } from 'redis';
+import { createModule, decorate } from './decorate.mjs';
 
 process.env.TZ = 'Europe/Berlin';
 
 const HOUR = 3_600_000;
 /** A timeout that a busy machine does not reach. */
 const commandTimeoutMs = 60_000;
-
-function decorate(type, name, ...decorators) {
-  const descriptor = Object.getOwnPropertyDescriptor(type.prototype, name);
-  Object.defineProperty(type.prototype, name, Reflect.decorate(decorators, type.prototype, name, descriptor));
-}
-
-function createModule(metadata) {
-  class AppModule {
-    name = 'app';
-  }
-  Module(metadata)(AppModule);
-  return AppModule;
-}
 
 async function start(metadata, logger = false) {
   const app = await NestFactory.create(createModule(metadata), { logger, abortOnError: false });

@@ -2,9 +2,10 @@ import { describe, expect, it, jest } from '@jest/globals';
 import { Test, type TestingModule } from '@nestjs/testing';
 import { LockModule, type LockModuleOptions, LockService } from 'nestjs-locked';
 import { MemoryBackend } from 'nestjs-locked/memory';
+import { INTERNALS } from '../../../../lib/core/api/internals.js';
 import { readReports } from '../../../../lib/features/diagnostics/reports/process-report.js';
 import { jobOperations } from '../../../../lib/features/jobs/records/job-operations.js';
-import { LogCollector, advanceSeconds, freezeTime } from '../../../support/applications/apps.js';
+import { LogCollector, advanceSeconds, flushEventLoop, freezeTime } from '../../../support/applications/apps.js';
 import { trackPromise } from '../../../support/backends/test-cluster.js';
 import { until } from '../../../support/time/until.js';
 import { triggerReporter } from './trigger-reporter.js';
@@ -68,6 +69,28 @@ describe('a lock service', () => {
       { state: 'stopped', operations: [{ counts: { lost: [2] } }] },
     ]);
     expect(backend.calls.slice(-2)).toEqual(['publish', 'close']);
+  });
+
+  it('reports as working during its shutdown for as long as it holds a lock', async () => {
+    const backend = new MemoryBackend();
+    const app = await start({ backend, drainMs: 0 });
+    const locks = app.get(LockService);
+    const report = async (pollCount: number): Promise<unknown> => {
+      triggerReporter(locks, pollCount);
+      await flushEventLoop();
+      return readReports(backend.records);
+    };
+    const first = await locks.acquire('first');
+    await locks[INTERNALS].prepareClose();
+    expect(await report(6)).toMatchObject([{ state: 'working', holding: [{ key: 'first' }] }]);
+    // The hook that releases the lock may close the client of the backend next.
+    await first.release();
+    expect(await report(0)).toMatchObject([{ state: 'stopped' }]);
+    expect(await report(12)).toMatchObject([{ state: 'stopped' }]);
+    await locks.acquire('second');
+    expect(await report(1)).toMatchObject([{ state: 'working', holding: [{ key: 'second' }] }]);
+    await app.close();
+    expect(await readReports(backend.records)).toMatchObject([{ state: 'stopped' }]);
   });
 
   it('reports the key of a refused call, but not that of a skipped job', async () => {

@@ -25,7 +25,7 @@ class ReportingManager extends LockManager {
   });
 
   override close(): Promise<void> {
-    this.reporter.onStopping();
+    this.reporter.onClosing();
     return super.close();
   }
 

@@ -54,7 +54,7 @@ describe('the report of a process', () => {
     await locks.acquire('k');
     await look();
     expect(await readReports(records)).toMatchObject([{ holding: [{ key: 'k' }] }]);
-    locks.reporter.onStopping();
+    locks.reporter.onClosing();
     await flushPromises();
     expect(await readReports(records)).toMatchObject([{ state: 'stopped' }]);
   });
@@ -83,7 +83,7 @@ describe('the report of a process', () => {
     };
     Object.assign(world.memory, { close: async () => void order.push('closed') });
     await look();
-    locks.reporter.onStopping();
+    locks.reporter.onClosing();
     void locks.close();
     await world.clock.advance(5_000);
     expect(order.at(-1)).toBe('closed');

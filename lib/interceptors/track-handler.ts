@@ -1,0 +1,153 @@
+import 'reflect-metadata';
+import { AsyncLocalStorage } from 'node:async_hooks';
+import { type CallHandler, type ExecutionContext, Logger, type NestInterceptor, type Type } from '@nestjs/common';
+import { defer, filter, lastValueFrom, mergeMap, Observable, takeUntil, throwError } from 'rxjs';
+import { runOutsideOfLocks } from '../core/handles/lock-context.js';
+import { isContractInterceptor } from '../interop/contract-routers.adapter.js';
+import { getInterceptors, setInterceptors } from '../interop/nest-core.adapter.js';
+import type { Method } from '../interop/wrap-method.util.js';
+import type { ClientConnection } from '../invocation/client-connection.js';
+import type { StreamScope } from '../invocation/stream-scope.js';
+import { isStream } from '../invocation/wrap-stream.js';
+import { isLockInterceptor } from './lock-interceptor.util.js';
+
+/** A call of a handler by a LockInterceptor. */
+interface HandlerCall {
+  readonly interceptor: NestInterceptor;
+  /** The name of the interceptor and the handler, for a warning. */
+  readonly operation: string;
+  /** The scope of the lock. */
+  readonly scope: StreamScope;
+  readonly client: ClientConnection | undefined;
+  /** Called when the handler has returned or resolved with a value that is not an Observable or another stream. */
+  readonly onPlainResult?: (() => void) | undefined;
+}
+
+interface TrackedHandlerCall extends HandlerCall {
+  hasStarted: boolean;
+}
+
+/** A request on its way from an interceptor to its handler. */
+interface Dispatch {
+  readonly context: ExecutionContext;
+  /** The handler removes the calls when it starts, so that no later code finds them in its async context. */
+  readonly calls: TrackedHandlerCall[];
+}
+
+const logger = new Logger('LockModule');
+/** The latest call of each LockInterceptor of a request. All interceptors of a request share one ExecutionContext. */
+const callsByRequest = new WeakMap<ExecutionContext, readonly TrackedHandlerCall[]>();
+/**
+ * Carries the calls through the pipes to the handler, which has no ExecutionContext. Before the innermost interceptor,
+ * it may contain another request: the callback of a pool runs in the context that has opened the connection.
+ */
+const dispatchStorage = new AsyncLocalStorage<Dispatch>();
+/**
+ * The metadata that identifies a wrapper of `trackHandler`. Nest may see only a copy of the wrapper, with the same
+ * metadata, because its option `instrument` replaces each controller with a Proxy.
+ */
+const TRACKING_METADATA = Symbol('nestjs-locked:tracking');
+/** The handlers without such a wrapper for which a warning has been logged. */
+const reportedHandlers = new WeakSet<object>();
+
+/** Runs after all other interceptors of a handler, because they may continue in any async context. */
+const dispatchInterceptor: NestInterceptor = { intercept: (context, next) => defer(() => dispatch(context, next)) };
+
+/** Runs directly before the interceptor of ts-rest or oRPC, whose work an unsubscription does not stop. */
+const completionInterceptor: NestInterceptor = {
+  intercept: (context, next) =>
+    defer(() => {
+      const calls = callsByRequest.get(context);
+      if (calls === undefined) return next.handle();
+      const result = lastValueFrom(next.handle(), { defaultValue: undefined });
+      for (const { scope } of calls) scope.holdUntilSettled(result);
+      return result;
+    }),
+};
+
+/** Calls the next interceptor or the handler, with the calls of this request in the async context. */
+export function dispatch(context: ExecutionContext, next: CallHandler): Observable<unknown> {
+  return dispatchStorage.run({ context, calls: [...(callsByRequest.get(context) ?? [])] }, () => next.handle());
+}
+
+/** Subscribes to `source` without the locks of the async context, if another request has left that context behind. */
+export function detachFromOtherRequest(context: ExecutionContext, source: Observable<unknown>): Observable<unknown> {
+  const inherited = dispatchStorage.getStore();
+  if (inherited === undefined || inherited.context === context) return source;
+  return new Observable((subscriber) => runOutsideOfLocks(() => source.subscribe(subscriber)));
+}
+
+/**
+ * Calls `next`, and keeps the scope open until the route handler has finished. This matters if an inner interceptor
+ * abandons the handler, for example after a timeout, because the handler keeps running. If the scope closes before the
+ * handler is called, the handler does not run.
+ *
+ * The returned Observable fails if the client cancels an upload before the handler begins, because an inner interceptor
+ * may wait forever for the rest of it.
+ */
+export function callHandlerInScope(
+  context: ExecutionContext,
+  next: CallHandler,
+  call: HandlerCall,
+): Observable<unknown> {
+  const { client } = call;
+  const tracked: TrackedHandlerCall = { ...call, hasStarted: false };
+  // An outer interceptor may retry the request.
+  const others = callsByRequest.get(context)?.filter(({ interceptor }) => interceptor !== call.interceptor) ?? [];
+  callsByRequest.set(context, [...others, tracked]);
+  const values = dispatch(context, next);
+  if (getTrackingId(context.getHandler()) === undefined) {
+    warnUntracked(context.getHandler(), call.operation);
+    return values;
+  }
+  if (!client?.isUploading) return values;
+  const leftEarly = client.watchDisconnect().pipe(
+    filter(() => client.isUploading && !tracked.hasStarted),
+    mergeMap((error) => throwError(() => error)),
+  );
+  return values.pipe(takeUntil(leftEarly));
+}
+
+/**
+ * Wraps a handler so that the scopes of its LockInterceptors stay open until its work has finished.
+ *
+ * @param handler The function that has the metadata of the handler. `method` calls it.
+ */
+export function trackHandler(type: Type, method: Method, handler: Method): Method {
+  const trackingId = Symbol();
+  const wrapper: Method = function (...args) {
+    const request = dispatchStorage.getStore();
+    const calls = request && getTrackingId(request.context.getHandler()) === trackingId ? request.calls.splice(0) : [];
+    for (const { scope } of calls) scope.assertOpen();
+    for (const call of calls) call.hasStarted = true;
+    const result = method.apply(this, args);
+    for (const { scope, onPlainResult } of calls) {
+      scope.holdUntilSettled(result);
+      const report = (value: unknown): void => (isStream(value) ? undefined : onPlainResult?.());
+      if (result instanceof Promise) result.then(report, () => undefined);
+      else report(result);
+    }
+    return result;
+  };
+  Reflect.defineMetadata(TRACKING_METADATA, trackingId, wrapper);
+  const interceptors = getInterceptors(handler).flatMap((each) =>
+    isContractInterceptor(each) ? [completionInterceptor, each] : [each],
+  );
+  // A LockInterceptor dispatches the request itself.
+  const isLockInnermost = isLockInterceptor([...getInterceptors(type), ...interceptors].at(-1));
+  if (!isLockInnermost) setInterceptors(wrapper, [...interceptors, dispatchInterceptor]);
+  return wrapper;
+}
+
+function getTrackingId(handler: object): symbol | undefined {
+  return Reflect.getMetadata(TRACKING_METADATA, handler);
+}
+
+function warnUntracked(handler: object, operation: string): void {
+  if (reportedHandlers.has(handler)) return;
+  reportedHandlers.add(handler);
+  logger.warn(
+    `${operation}: LockModule has not found this handler at startup. If another interceptor abandons the ` +
+      'handler, for example after a timeout, the lock is released while it still runs. Use @Locked on the handler.',
+  );
+}
