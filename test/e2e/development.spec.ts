@@ -16,6 +16,7 @@ import {
   WithoutOverlapping,
 } from 'nestjs-locked';
 import { MemoryBackend } from 'nestjs-locked/memory';
+import { from, lastValueFrom, Observable } from 'rxjs';
 import { captureError, closeApp, CriticalSection, LogCollector, startApp } from '../support/applications/apps.js';
 import { createDeepMock } from '../support/applications/create-deep-mock.js';
 
@@ -149,6 +150,25 @@ describe('useMocker', () => {
     orders.section.open();
     await orders.ship();
     expect(orders.section.entryCount).toBe(1);
+  });
+
+  it('reads a stream under a lock that the mock has made', async () => {
+    @Injectable()
+    class Prices {
+      @Locked('prices')
+      watch(): Observable<number> {
+        return from(Promise.resolve(7));
+      }
+
+      @Locked('prices')
+      async *list(): AsyncGenerator<number> {
+        yield 8;
+      }
+    }
+    const lock = { key: 'prices', signal: new AbortController().signal };
+    const run = (_keys: unknown, _options: unknown, body: (lock: object) => unknown): unknown => body(lock);
+    const prices = (await compileWithMock(Prices, () => ({ run }))).get(Prices);
+    expect([await lastValueFrom(prices.watch()), await lastValueFrom(from(prices.list()))]).toEqual([7, 8]);
   });
 
   it('does not run the method in production', async () => {

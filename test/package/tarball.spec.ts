@@ -64,6 +64,11 @@ describe('the published package', () => {
     expect(libraries.filter((path) => /new URL\(['"]\./.test(read(path)))).toEqual([]);
   });
 
+  it('has an entry point for transactions that loads without Nest, as the command needs it', () => {
+    const args = ['--eval', "import('./package/dist/transactions/index.js')"];
+    expect(execFileSync(process.execPath, args, { cwd: folder, encoding: 'utf8' })).toBe('');
+  });
+
   it('has docstrings in its declarations', () => {
     expect(read('dist/decorators/locked.decorator.d.ts')).toMatch(/\*\/\nexport declare function Locked/);
   });
