@@ -2,7 +2,7 @@ import 'reflect-metadata';
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { type CallHandler, type ExecutionContext, Logger, type NestInterceptor, type Type } from '@nestjs/common';
 import { defer, filter, lastValueFrom, mergeMap, Observable, takeUntil, throwError } from 'rxjs';
-import { runOutsideOfLocks } from '../core/handles/lock-context.js';
+import { type LockContext, lockContextStorage, runOutsideOfLocks } from '../core/handles/lock-context.js';
 import { isContractInterceptor } from '../interop/contract-routers.adapter.js';
 import { getInterceptors, setInterceptors } from '../interop/nest-core.adapter.js';
 import type { Method } from '../interop/wrap-method.util.js';
@@ -24,6 +24,7 @@ interface HandlerCall {
 }
 
 interface TrackedHandlerCall extends HandlerCall {
+  readonly lockContext: LockContext | undefined;
   hasStarted: boolean;
 }
 
@@ -51,7 +52,14 @@ const TRACKING_METADATA = Symbol('nestjs-locked:tracking');
 const reportedHandlers = new WeakSet<object>();
 
 /** Runs after all other interceptors of a handler, because they may continue in any async context. */
-const dispatchInterceptor: NestInterceptor = { intercept: (context, next) => defer(() => dispatch(context, next)) };
+const dispatchInterceptor: NestInterceptor = {
+  intercept: (context, next) =>
+    defer(() => {
+      const innermost = callsByRequest.get(context)?.at(-1);
+      if (innermost === undefined || dispatchStorage.getStore()?.context === context) return dispatch(context, next);
+      return lockContextStorage.run(innermost.lockContext, dispatch, context, next);
+    }),
+};
 
 /** Runs directly before the interceptor of ts-rest or oRPC, whose work an unsubscription does not stop. */
 const completionInterceptor: NestInterceptor = {
@@ -91,7 +99,7 @@ export function callHandlerInScope(
   call: HandlerCall,
 ): Observable<unknown> {
   const { client } = call;
-  const tracked: TrackedHandlerCall = { ...call, hasStarted: false };
+  const tracked: TrackedHandlerCall = { ...call, lockContext: lockContextStorage.getStore(), hasStarted: false };
   // An outer interceptor may retry the request.
   const others = callsByRequest.get(context)?.filter(({ interceptor }) => interceptor !== call.interceptor) ?? [];
   callsByRequest.set(context, [...others, tracked]);

@@ -1,7 +1,6 @@
 import { HttpException } from '@nestjs/common';
 import { Observable } from 'rxjs';
 import type { GrpcCall } from '../interop/microservices.adapter.js';
-import { hasRequestBody } from '../utils/has-request-body.js';
 
 /** The socket of an HTTP/1 request, the stream of an HTTP/2 request, or the plain object of a serverless adapter. */
 interface Connection {
@@ -54,7 +53,8 @@ export class ClientConnection {
   /** Whether the request has a body that the application has not read to its end. */
   get isUploading(): boolean {
     const { headers = {}, readableEnded, stream } = this.request;
-    const hasBody = hasRequestBody(headers) || stream?.endAfterHeaders === false;
+    const hasBody =
+      Number(headers['content-length']) > 0 || 'transfer-encoding' in headers || stream?.endAfterHeaders === false;
     return hasBody && readableEnded === false;
   }
 

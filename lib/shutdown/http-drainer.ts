@@ -5,7 +5,6 @@ import { Server, type Socket } from 'node:net';
 import { performance } from 'node:perf_hooks';
 import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises';
 import { getOpenResponse } from '../interop/node-http.adapter.js';
-import { hasRequestBody } from '../utils/has-request-body.js';
 import { TransientMap } from '../utils/transient-map.js';
 
 type Response = ServerResponse | Http2ServerResponse;
@@ -108,7 +107,11 @@ export class HttpDrainer {
     });
     // Use `close` of net.Server, because `close` of http.Server also closes idle connections immediately.
     Server.prototype.close.call(this.server);
-    for (const response of this.getOpenResponses()) setConnectionCloseHeader(response);
+    for (const response of this.getOpenResponses()) {
+      // After this header, an early response would reset a client that is still uploading.
+      if (response.req.complete) setConnectionCloseHeader(response);
+      else response.req.prependOnceListener('end', () => setConnectionCloseHeader(response));
+    }
     // GOAWAY stops an HTTP/2 client from opening streams. It carries the highest possible stream ID, so that the
     // streams in flight are still served.
     for (const session of this.sessions.values()) if (!session.destroyed) session.goaway(0, 2 ** 31 - 1);
@@ -150,7 +153,7 @@ export class HttpDrainer {
   }
 
   /**
-   * Makes the server postpone `closeIdleConnections` while it sends a response that has ended since the drain began.
+   * Makes `closeIdleConnections` skip a response that has ended since the drain began, but is still being sent.
    * Node.js takes such a connection for idle, and calls that method itself when Nest closes the server. Without a
    * drain, that call would have come before the end of the response, and the client would get all of it.
    */
@@ -159,15 +162,13 @@ export class HttpDrainer {
     // An HTTP/2 server may not have this method.
     const closeIdleConnections = server.closeIdleConnections?.bind(server);
     if (closeIdleConnections === undefined) return;
-    const endedEarlier = new WeakSet(this.getOpenResponses().filter(({ writableEnded }) => writableEnded));
-    let isPostponed = false;
-    const closeOrPostpone = (): void => {
-      const unsent = this.getOpenResponses().find((response) => response.writableEnded && !endedEarlier.has(response));
-      isPostponed = unsent !== undefined;
-      if (unsent === undefined) closeIdleConnections();
-      else unsent.once('close', closeOrPostpone);
+    const endedEarlier = new WeakSet(this.getOpenResponses().filter(({ finished }) => finished));
+    server.closeIdleConnections = () => {
+      const unsent = this.getOpenResponses().filter((response) => response.finished && !endedEarlier.has(response));
+      for (const response of unsent) response.finished = false;
+      closeIdleConnections();
+      for (const response of unsent) response.finished = true;
     };
-    server.closeIdleConnections = () => (isPostponed ? undefined : closeOrPostpone());
   }
 
   /**
@@ -215,16 +216,8 @@ function trackUntilClosed<T extends { once(event: 'close', listener: () => void)
   item.once('close', () => items.delete(item));
 }
 
-/**
- * Tells an HTTP/1 client that this response is the last one. For an upload, that waits until the application has read
- * it. Node.js closes the connection after such a response, which would reset a client that is still sending.
- */
 function setConnectionCloseHeader(response: Response): void {
-  const { req: request } = response;
-  if (request.httpVersionMajor >= 2) return;
-  const setHeader = (): void => void (response.headersSent || response.setHeader('Connection', 'close'));
-  if (!request.complete && hasRequestBody(request.headers)) request.prependOnceListener('end', setHeader);
-  else setHeader();
+  if (response.req.httpVersionMajor < 2 && !response.headersSent) response.setHeader('Connection', 'close');
 }
 
 /**

@@ -214,27 +214,41 @@ it('drains an HTTP/2 server that has just destroyed a session', async () => {
   client.destroy();
 });
 
-it('closes the idle connections when a slow reader has its response, but does not wait for an earlier one', async () => {
+it('closes the idle connections, but not that of a slow reader whose response has ended since the drain began', async () => {
   const body = Buffer.alloc(20_000_000);
   const server = createServer({ keepAliveTimeout: 600_000 });
   const drainer = createDrainer(server);
   const port = await listen(server);
-  const send = async (): Promise<[Socket, ServerResponse]> => {
+  const send = async (request = REQUEST): Promise<[Socket, ServerResponse]> => {
     const socket = connect(port, '127.0.0.1');
-    socket.write(REQUEST);
+    socket.write(request);
     const [, response] = await once(server, 'request');
     return [socket, response];
   };
-  const [[idle, small], [stalled, earlier], [slow, later]] = [await send(), await send(), await send()];
+  const [[idle, small], [stalled, earlier], [slow, later]] = [await send(), await send(), await send(LAST_REQUEST)];
   small.end();
   earlier.end(body);
   const drained = drainer.drain(AbortSignal.abort());
   later.end(body);
   await drained;
   const serverClosed = closed(server);
+  await text(idle);
   expect((await buffer(slow)).length).toBeGreaterThan(body.length);
-  await Promise.all([text(idle), serverClosed]);
+  await serverClosed;
   stalled.destroy();
+});
+
+it('tells a client to close whose later request has a body that nobody reads', async () => {
+  const server = createServer({ keepAliveTimeout: 600_000 }, (_request, response) => response.end('answer'));
+  const drainer = createDrainer(server);
+  const socket = connect(await listen(server), '127.0.0.1');
+  const headers = readConnectionHeaders(socket);
+  await once(socket, 'connect');
+  const drained = drainer.drain(new AbortController().signal);
+  await until(() => !server.listening);
+  socket.write('POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 4\r\n\r\nbody');
+  expect(await headers).toEqual(['close']);
+  await drained;
 });
 
 describe('an application with a keep-alive connection', () => {

@@ -13,7 +13,6 @@ import {
   Module,
   type NestInterceptor,
   type NestModule,
-  Param,
   type PipeTransform,
   Post,
   Query,
@@ -463,10 +462,10 @@ describe('a request that continues in the async context of an earlier one', () =
     class Orders {
       @Get(':id')
       @UseInterceptors(lock, ...inner)
-      async ship(@Param('id') id: string): Promise<string> {
+      async ship(): Promise<string> {
         connection ??= new AsyncResource('connection');
         await section.run();
-        return id;
+        return LockService.current()?.key ?? 'no lock';
       }
     }
 
@@ -487,7 +486,8 @@ describe('a request that continues in the async context of an earlier one', () =
   ])('is served after %s, with a lock or without', async (_name, inner) => {
     const http = await start(LockInterceptor('order', { when: isLocked }), ...inner);
     section.open();
-    for (const id of ['1', '2', '3']) expect(await (await http(`/${id}`)).text()).toBe(id);
+    for (const id of ['1', '2']) expect(await (await http(`/${id}`)).text()).toBe('order');
+    expect(await (await http('/3')).text()).toBe('no lock');
   });
 
   it.each([false, true])('waits for the lock of that request (reentrant: %s)', async (reentrant) => {
@@ -507,7 +507,7 @@ describe('a request that continues in the async context of an earlier one', () =
     section.open();
     await http('/1');
     const [orders] = new DiscoveryService(http.app.get(ModulesContainer)).getControllers();
-    expect(await connection?.runInAsyncScope(() => orders?.instance.ship('2'))).toBe('2');
+    expect(await connection?.runInAsyncScope(() => orders?.instance.ship())).toBe('no lock');
   });
 });
 

@@ -60,6 +60,8 @@ export interface LockObserver {
   onOverdue?(keys: readonly string[]): void;
   /** The application may soon close a client that it has lent to the backend. Locks are still granted. */
   onStopping?(): void;
+  /** During a shutdown, a caller has released a key. The backend has not responded yet. */
+  onReleasedInShutdown?(): void;
   /** The close has abandoned the remaining locks. This is the time for a last write. */
   onClosing?(): void;
 }

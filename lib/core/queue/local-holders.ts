@@ -118,6 +118,7 @@ export class LocalHolders implements LockReleaser<LocalClaim> {
       lock.deferRelease(() => this.removeLock(lock));
       lock.resolveRelease(true);
     } else this.removeLock(lock);
+    if (this.runtime.stage !== 'open') this.runtime.notify((observer) => observer.onReleasedInShutdown?.());
   }
 
   /**

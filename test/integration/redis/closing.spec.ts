@@ -3,6 +3,9 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { describe, expect } from '@jest/globals';
 import { Redis } from 'ioredis';
+import { INTERNALS } from '../../../lib/core/api/internals.js';
+import { readReports } from '../../../lib/features/diagnostics/reports/process-report.js';
+import { ProcessReporter } from '../../../lib/features/diagnostics/reports/process-reporter.js';
 import { CLOSED_PORT, it } from '../../support/backends/test-redis.js';
 import { until } from '../../support/time/until.js';
 
@@ -26,6 +29,21 @@ describe('a lock manager on Redis', () => {
     for (const other of locks.slice(1)) expect(await other.tryAcquire('a')).toBeNull();
     await held.release();
     client.disconnect();
+  });
+
+  it('reports that it has stopped, although a hook closes the client right after the last release', async (redis) => {
+    const client = new Redis(redis.server.url);
+    const locks = redis.manager({ via: { client }, virtual: true });
+    const { records } = redis.manager({ virtual: true }).backend;
+    const reporter = new ProcessReporter(locks[INTERNALS]);
+    const lock = await locks.acquire('a');
+    await locks[INTERNALS].prepareClose();
+    for (let polls = 0; polls < 6; polls += 1) reporter.poll();
+    await until('there is a report', async () => (await readReports(records)).length === 1);
+    await client.ping();
+    await lock.release();
+    await client.quit();
+    expect((await readReports(records)).map(({ state }) => state)).not.toContain('working');
   });
 
   it('leaves no lock behind after process.exit()', async ({ server, admin }) => {

@@ -131,8 +131,8 @@ export class ProcessReporter implements LockObserver {
     if (!this.holdsLocks) this.reportStop();
   }
 
-  /** Does not wait for the next poll, because a hook that has released the last lock may close the client at once. */
-  onCallEnded(): void {
+  /** The report is sent beside the release, because the hook that awaits the release may close the client next. */
+  onReleasedInShutdown(): void {
     if (this.stage === 'stopping' && !this.holdsLocks) this.reportStop();
   }
 

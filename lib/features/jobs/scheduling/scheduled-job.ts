@@ -248,7 +248,7 @@ function getKeyFromClass(instance: object, name: string | symbol): string {
   if (!RANDOM_CLASS_NAME.test(instance.constructor.name)) return getOperation(instance, name);
   throw new LockConfigError(
     'its class has another name in each process, as after mixin(), so the replicas would not exclude each other. Set ' +
-      'key in its decorator.',
+      'key in its decorator, with a different value for each class.',
   );
 }
 

@@ -83,9 +83,7 @@ describe('a lock service', () => {
     const first = await locks.acquire('first');
     await locks[INTERNALS].prepareClose();
     expect(await report(6)).toMatchObject([{ state: 'working', holding: [{ key: 'first' }] }]);
-    // The hook that releases the lock may close the client of the backend next.
     await first.release();
-    expect(await report(0)).toMatchObject([{ state: 'stopped' }]);
     expect(await report(12)).toMatchObject([{ state: 'stopped' }]);
     await locks.acquire('second');
     expect(await report(1)).toMatchObject([{ state: 'working', holding: [{ key: 'second' }] }]);
