@@ -154,7 +154,7 @@ describe('the tables of docs/options.md', () => {
   const documents: [string, string[]][] = [
     ['LockModule', ['LockManagerOptions', 'LockModuleOptions', 'LockModuleExtras']],
     ['Lock options', ['AcquireOptions', 'RunOptions']],
-    ['Decorator and interceptor options', ['LockedOptions']],
+    ['Decorator and interceptor options', ['LockedOptions', 'LockInterceptorOptions']],
   ];
 
   it.each(documents)('list exactly the options of the code: %s', (heading, interfaces) => {
