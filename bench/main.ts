@@ -14,6 +14,7 @@ import { httpOnDatabases } from './scenarios/http-on-databases.js';
 import { httpOnRedis } from './scenarios/http-on-redis.js';
 import { slowCommits } from './scenarios/slow-commits.js';
 import { startup } from './scenarios/startup.js';
+import { transfers } from './scenarios/transfers.js';
 import { readRedisVersion } from './versions.js';
 
 const scenarios: readonly Scenario[] = [
@@ -21,6 +22,7 @@ const scenarios: readonly Scenario[] = [
   ...httpOnDatabases,
   ...freeKeys,
   busyKey,
+  transfers,
   ...busyKeyOnDatabases,
   slowCommits,
   heldLocks,

@@ -19,7 +19,7 @@ export interface Server {
 }
 
 /** Enough for a full pool in each replica. */
-const MAX_CONNECTIONS = 500;
+const MAX_CONNECTIONS = 1_000;
 
 /** Starts each kind of server so that it waits for the disk when it commits. */
 export const durableServers = {

@@ -13,6 +13,7 @@ const LOADS: readonly Load[] = [
   { count: 2, inBursts: false },
   { count: 8, inBursts: false },
   { count: 32, inBursts: false },
+  { count: 128, inBursts: false },
   { count: 8, inBursts: true },
   { count: 32, inBursts: true },
 ];
@@ -21,12 +22,14 @@ export const busyKeyOnDatabases = [
   createScenario(
     { name: 'busy-database', title: 'A busy key on a database' },
     ['Redis', 'PostgreSQL', 'MariaDB', 'MongoDB'],
+    LOADS,
     '`pg_advisory_lock` and `GET_LOCK` write nothing. By hand, a lock is `insertOne`, repeated every ' +
       `${POLL_MS} ms, then \`deleteOne\`.`,
   ),
   createScenario(
     { name: 'busy-service', title: 'A busy key on ZooKeeper and etcd' },
     ['ZooKeeper', 'etcd'],
+    LOADS.filter(({ count }) => count <= 32),
     'The recipe of ZooKeeper uses the same driver as nestjs-locked.',
   ),
 ];
@@ -34,6 +37,7 @@ export const busyKeyOnDatabases = [
 function createScenario(
   names: Pick<Scenario, 'name' | 'title'>,
   databases: readonly Database[],
+  loads: readonly Load[],
   description: string,
 ): Scenario {
   const contenders = (Object.keys(setups) as DatabaseContender[]).filter((name) =>
@@ -47,7 +51,7 @@ function createScenario(
       try {
         for (const database of databases) servers.set(database, await durableServers[database]());
         const results = [];
-        for (const load of LOADS)
+        for (const load of loads)
           results.push({ ...load, samples: await measureLoad(load, contenders, servers, settings) });
         const plotted = results.filter(({ inBursts }) => !inBursts);
         const getLine = (name: DatabaseContender) =>

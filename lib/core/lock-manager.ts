@@ -47,10 +47,10 @@ import type {
 import { getClaimName, type LockBackend } from './contract/lock-backend.interface.js';
 import { createInternals } from './create-internals.js';
 import { isTestDouble } from './contract/test-double.js';
-import { acquireInOrder } from './handles/acquire-in-order.js';
 import { confirmHeld } from './handles/confirm-held.js';
 import { LockContext, lockContextStorage } from './handles/lock-context.js';
 import type { LockHandle } from './handles/lock-handle.js';
+import { type KeySource, MultiKeyAcquisition } from './handles/multi-key-acquisition.js';
 import { assertCanReenter, reenter } from './handles/reentrancy.js';
 import { createClosedError, Lifecycle } from './queue/lifecycle.js';
 import { LocalQueue } from './queue/local-queue.js';
@@ -569,12 +569,17 @@ export class LockManager {
     // an unrelated caller.
     let context = reentrant === 'wait' ? undefined : currentContext;
     if (keys.length === 1) return this.acquireOne(context, keys[0]!, adapt(keys[0]!, request));
-    return acquireInOrder(runtime, this.lifecycle, keys, request, async (key, keyRequest) => {
-      const lock = await this.acquireOne(context, key, adapt(key, keyRequest));
-      // Add the lock to the context, so that `LocalState` shows it as held while the call waits for the next key.
-      context = new LockContext(runtime.backend, lock, context);
-      return lock;
-    });
+    const source: KeySource = {
+      acquire: async (key, keyRequest) => {
+        const lock = await this.acquireOne(context, key, adapt(key, keyRequest));
+        // Add the lock to the context, so that `LocalState` shows it as held while the call waits for the next key.
+        context = new LockContext(runtime.backend, lock, context);
+        return lock;
+      },
+      onStall: (key, listener) => this.queues.get(key)?.onStall(listener),
+      onClose: (listener) => this.lifecycle.onClose(listener),
+    };
+    return new MultiKeyAcquisition(runtime, source, keys, request).run();
   }
 
   private acquireOne(context: LockContext | undefined, key: string, request: LockRequest): Promise<LockHandle> {

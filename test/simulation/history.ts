@@ -20,6 +20,8 @@ export type ReservationOutcome = 'created' | 'confirmed' | 'extended' | 'release
 export const CART_RESULTS = ['reserved', 'undone', 'extended', 'released', 'started', 'retried', 'mixed'] as const;
 export type CartResult = (typeof CART_RESULTS)[number];
 
+export const KEY_EVENTS = ['queued', 'acquired', 'handed-off', 'released', 'lost', 'acquire-failed'] as const;
+
 /** Faults of a process and of its connection to the store, which can happen on every store. */
 export const COMMON_FAULTS = [
   ...(['stall', 'short sleep', 'sleep', 'wall clock set', 'crash'] as const),
@@ -107,6 +109,8 @@ interface EventDetails {
   readonly runResolved: { readonly caller: string };
   /** The fenced resource has accepted or refused a write. */
   readonly written: { readonly caller: string; readonly key: string; readonly accepted: boolean };
+  /** The lock manager has emitted an event about one key of a call for several keys. */
+  readonly emitted: { readonly caller: string; readonly key: string; readonly type: (typeof KEY_EVENTS)[number] };
   /** A reentrant call has entered the lock of its call chain, and left it. */
   readonly entered: { readonly caller: string };
   readonly exited: { readonly caller: string };

@@ -3,7 +3,7 @@ import { type Family, type Store } from './families/family.js';
 import { type Entry, filterEvents, History } from './history.js';
 import { SeededRandom } from './kernel/seeded-random.js';
 import { Simulation } from './kernel/simulation.js';
-import { Caller, type CallerRole } from './world/caller.js';
+import { Caller, type CallerRole, NESTED_KEYS } from './world/caller.js';
 import { LockObserver } from './world/lock-observer.js';
 import { type Process, startProcess, injectFault } from './world/process.js';
 import { Reserver, type ReserverEnvironment } from './world/reserver.js';
@@ -24,7 +24,7 @@ const LEASES_END_MS = 10_000;
 const SETTLE_TIMEOUT_MS = 60_000;
 /** By then, everything has expired that a late call may leave in a store. */
 const LAST_CALLS_MS = 2_000;
-const KEYS = ['a', 'b', 'c'];
+const KEYS = ['a', 'b', 'c', ...NESTED_KEYS];
 /** How many callers share one key at once, in which part of the seeds: many, and enough to exhaust the stack. */
 const BURSTS = [
   { everySeeds: 50, callers: 150 },

@@ -4,14 +4,16 @@ import type { Clock, Random } from '../../utils/clock.js';
 const STANDSTILL_FRACTION = 1 / 4;
 /** How long a key may stay unused because its next holder has not polled yet, in milliseconds. */
 const MAX_OVERSLEEP_MS = 100;
+/** Each claim in the queue makes a hand-off about this much slower, because the store rewrites the whole queue. */
+const HAND_OFF_MS_PER_CLAIM = 0.05;
 
 /**
  * Decides how long a waiting claim sleeps between two reads of a store that has no notifications.
  *
  * The claim sleeps for half of the time that the waiters ahead of it need at the pace that it has last observed, so it
  * reads the queue about log(_n_) times on its way from position _n_. The pace may change at any time, but a hand-off
- * takes at least a round trip. That gives an estimate for the earliest time of the claim's turn, which limits the
- * delay.
+ * takes at least a round trip, and longer in a long queue. That gives an estimate for the earliest time of the claim's
+ * turn, which limits the delay.
  */
 export class PollSchedule {
   /** How many claims must leave before the claim is granted, and when that number last changed. */
@@ -35,7 +37,7 @@ export class PollSchedule {
     const standstillMs = Math.max(now - this.position.since, this.paceMs * STANDSTILL_FRACTION);
     const delayMs =
       (waitersAhead * Math.max(this.paceMs, minRoundTripMs)) / 2 + departures * standstillMs * STANDSTILL_FRACTION;
-    const maxDelayMs = waitersAhead * minRoundTripMs + MAX_OVERSLEEP_MS;
+    const maxDelayMs = waitersAhead * (minRoundTripMs + waitersAhead * HAND_OFF_MS_PER_CLAIM) + MAX_OVERSLEEP_MS;
     return Math.min(delayMs, maxDelayMs) * (1 - this.random.fraction() / 4);
   }
 }

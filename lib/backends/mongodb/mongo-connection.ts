@@ -36,6 +36,8 @@ export interface ServerDescription {
   readonly localTime: Date;
   /** Whether the server is neither a member of a replica set nor the router of a sharded cluster. */
   readonly isStandalone: boolean;
+  /** Whether the server is the router of a sharded cluster, `mongos`. */
+  readonly isRouter: boolean;
 }
 
 interface Hello {
@@ -106,8 +108,9 @@ export class MongoConnection {
   /** Asks the server what it is, which also decides `durableWriteConcern`. */
   async describeServer(): Promise<ServerDescription> {
     const { maxWireVersion, localTime, setName, isreplicaset, msg } = await this.run<Hello>({ hello: 1 });
-    this.isStandalone = setName === undefined && !isreplicaset && msg !== 'isdbgrid';
-    return { maxWireVersion, localTime, isStandalone: this.isStandalone };
+    const isRouter = msg === 'isdbgrid';
+    this.isStandalone = setName === undefined && !isreplicaset && !isRouter;
+    return { maxWireVersion, localTime, isStandalone: this.isStandalone, isRouter };
   }
 
   /** Runs a command in the database of the locks. */

@@ -61,7 +61,7 @@ export class MongoStore implements CasStore {
   readonly maxConcurrentRequests = MAX_CONCURRENT_COMMANDS;
   readonly deletesExpiredValues = true;
   readonly watcherId = randomBytes(8).toString('hex');
-  /** It is removed if the server turns out to have no change streams, so that waiters poll. */
+  /** It is removed if the server turns out to have no prompt change streams, so that waiters poll. */
   watch?: (key: string, onChange: (head?: Uint8Array) => void) => () => void;
   private readonly connection: MongoConnection;
   private readonly collection: MongoCollection;
@@ -76,9 +76,9 @@ export class MongoStore implements CasStore {
     const { collection = DEFAULT_LOCK_TABLE } = options;
     this.needsDriver = options.url !== undefined;
     this.connection = new MongoConnection(options);
-    this.collection = new MongoCollection(this.connection, collection, ({ hasBulkWrite, hasChangeStreams }) => {
+    this.collection = new MongoCollection(this.connection, collection, ({ hasBulkWrite, hasPromptChangeStreams }) => {
       this.hasBulkWrite = hasBulkWrite;
-      if (!hasChangeStreams) delete this.watch;
+      if (!hasPromptChangeStreams) delete this.watch;
     });
     this.watchers = new Watchers((...receiver) =>
       receiveChanges(this.connection, collection, this.watcherId, ...receiver),

@@ -16,7 +16,11 @@ const OWN_DOCUMENTS = [
 export interface ServerFeatures {
   /** Whether the server has the command `bulkWrite`, which reports a result for each of its writes. */
   readonly hasBulkWrite: boolean;
-  readonly hasChangeStreams: boolean;
+  /**
+   * Whether a change stream reports a write at once. A standalone server has no change streams, and `mongos` holds an
+   * event back until the idle shards have advanced their clocks, for up to 10 s (SERVER-80427 of MongoDB).
+   */
+  readonly hasPromptChangeStreams: boolean;
 }
 
 interface CollectionInfo {
@@ -49,7 +53,7 @@ export async function verifyCollection(
   name: string,
   onServerTime: (time: Date) => void,
 ): Promise<ServerFeatures> {
-  const { maxWireVersion, localTime, isStandalone } = await connection.describeServer();
+  const { maxWireVersion, localTime, isStandalone, isRouter } = await connection.describeServer();
   onServerTime(localTime);
   if (maxWireVersion < WIRE_VERSIONS.mongodb6) {
     throw new LockConfigError('mongodb: the server is too old. Use MongoDB 6 or later');
@@ -69,7 +73,7 @@ export async function verifyCollection(
       ...(!isStandalone && { commitQuorum: 'majority' }),
     });
   }
-  return { hasBulkWrite: maxWireVersion >= WIRE_VERSIONS.mongodb8, hasChangeStreams: !isStandalone };
+  return { hasBulkWrite: maxWireVersion >= WIRE_VERSIONS.mongodb8, hasPromptChangeStreams: !isStandalone && !isRouter };
 }
 
 /** Verifies the collection, and returns its indexes. A missing collection has none. */

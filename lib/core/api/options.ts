@@ -49,6 +49,8 @@ export interface LockRequest extends Resolved<Omit<RunOptions, 'mode' | 'signal'
   readonly process: string | undefined;
   /** For `runWithReservation`, the sequence of the reservation. See `ClaimRequest.reservationSequence`. */
   readonly reservationSequence?: bigint;
+  /** Whether the call goes on if this request fails, so that its failure is not reported. */
+  readonly isSpeculative?: boolean;
 }
 
 /** Marks the options with which `runAsLeader` calls `run`. */

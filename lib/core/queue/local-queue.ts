@@ -15,6 +15,7 @@ import type { Runtime } from '../runtime/runtime.js';
 import type { ClaimListener } from './claim.js';
 import { LocalClaim, LocalWaiter } from './local-claim.js';
 import { LocalHolders, type WaiterSource } from './local-holders.js';
+import { StallDetector } from './stall-detector.js';
 
 /**
  * The length of the hand-off window, which starts when a claim is granted. Within the window, the claim may pass to
@@ -53,6 +54,7 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
   private lastGrantedClaim: LocalClaim | undefined = undefined;
   private isDispatching = false;
   private conflictBackoffTimer: Timer | undefined = undefined;
+  private stallDetector: StallDetector | undefined = undefined;
 
   /** @param queues The queues of the lock manager. The new queue adds itself, and removes itself when it is empty. */
   constructor(
@@ -108,6 +110,13 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
       (reason) => this.reject(waiter, reason, true),
       (isGraceOver) => this.onDeadline(waiter, isGraceOver),
     );
+  }
+
+  /** See `StallDetector.addListener`. */
+  onStall(listener: () => void): () => void {
+    const countAhead = (): number => this.waitersWithClaim.first?.claim?.position?.ahead ?? 0;
+    this.stallDetector ??= new StallDetector(this.runtime, this.key, countAhead);
+    return this.stallDetector.addListener(listener);
   }
 
   /** Rejects the given waiters, or all of them, each with its own error. */
@@ -360,11 +369,11 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
     const { request, waitedMs } = waiter;
     const isBusy = !isAborted && reason instanceof LockNotAcquiredError && reason.reason === 'busy';
     // `runWithReservation` may retry after a refusal, so it reports the last one itself.
-    const isReported = !isBusy || request.reservationSequence === undefined;
+    const isRetried = (isBusy && request.reservationSequence !== undefined) || (!isAborted && request.isSpeculative);
     this.backlog.delete(waiter);
     this.reassignOrRelease(waiter);
     waiter.reject(reason);
-    if (isReported && events.hasListeners) {
+    if (!isRetried && events.hasListeners) {
       const fields = { key: this.key, operation: request.operation, waitedMs };
       if (!isAborted && isLockError(reason)) events.emit({ type: 'acquire-failed', error: reason, ...fields });
       else events.emit({ type: 'aborted', ...fields });

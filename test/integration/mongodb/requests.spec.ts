@@ -3,7 +3,8 @@ import { MongoClient } from 'mongodb';
 import { MongoBackend } from '../../../lib/backends/mongodb/index.js';
 import { LockManager } from '../../../lib/core/index.js';
 import { closeAfterTest, createTableName } from '../../support/backends/store-setup.js';
-import { type MongoDbServer, startMongoDb } from '../../support/servers/mongodb-server.js';
+import { type MongoDbEndpoint, type MongoDbServer, startMongoDb } from '../../support/servers/mongodb-server.js';
+import { startShardedCluster } from '../../support/servers/mongodb-sharded-cluster.js';
 import { until } from '../../support/time/until.js';
 
 /** Longer than any test, so that no claim writes a heartbeat, and only a notification ends a wait. */
@@ -19,7 +20,7 @@ beforeAll(async () => {
 afterAll(() => Promise.all([replicaSet?.stop(), standalone?.stop()]));
 
 /** Returns a replica that has verified the collection, and the counts of what it has sent and received since. */
-async function openReplica(server: MongoDbServer, collection: string) {
+async function openReplica(server: MongoDbEndpoint, collection: string) {
   const client = closeAfterTest(new MongoClient(server.url, { monitorCommands: true }));
   const backend = new MongoBackend({ client, collection, commandTimeoutMs: 30_000 });
   const timeouts = { leaseMs: LONG_MS, waitMs: LONG_MS, drainMs: 0 };
@@ -113,5 +114,21 @@ describe('a busy key', () => {
     newcomer.counts.commands = 0;
     expect(await createClaim(newcomer, 'newcomer').attempt({ enqueue: true })).toMatchObject({ ahead: 2 });
     expect(newcomer.counts.commands).toBe(1);
+  });
+});
+
+describe('a busy key behind mongos', () => {
+  let cluster: MongoDbEndpoint;
+  beforeAll(async () => void (cluster = await startShardedCluster(1)));
+  afterAll(() => cluster?.stop());
+
+  it('is polled, because a change stream would wait for the idle shards', async () => {
+    const collection = createTableName();
+    const [holder, waiter] = [await openReplica(cluster, collection), await openReplica(cluster, collection)];
+    const lock = await holder.locks.acquire('key');
+    const waiting = waiter.locks.run('key', () => 'granted');
+    await until('the waiter has asked a few times', () => waiter.counts.commands > 5 || waiter.counts.getMores > 0);
+    await lock.release();
+    expect([await waiting, waiter.counts.getMores]).toEqual(['granted', 0]);
   });
 });

@@ -1,4 +1,5 @@
 import { type Entry } from '../history.js';
+import { backOffs } from './back-offs.js';
 import { callOrder } from './call-order.js';
 import { correctAnswers } from './correct-answers.js';
 import { liveness } from './liveness.js';
@@ -24,6 +25,7 @@ export const oracles: readonly Oracle[] = [
   correctAnswers,
   reentrantTurns,
   reservations,
+  backOffs,
 ];
 
 export interface Violation {

@@ -4,12 +4,14 @@ import {
   type ClaimStatus,
   type LockBackend,
 } from '../../../lib/backends/index.js';
+import type { LockRequest } from '../../../lib/core/api/options.js';
 import { LockBackendError } from '../../../lib/core/index.js';
 import { Claim } from '../../../lib/core/queue/claim.js';
 import { type Clock, readClocks } from '../../../lib/utils/clock.js';
 import type { LocalLock } from '../../../lib/core/queue/local-claim.js';
 import { LocalQueue } from '../../../lib/core/queue/local-queue.js';
 import { LockHandle } from '../../../lib/core/handles/lock-handle.js';
+import { MultiKeyAcquisition } from '../../../lib/core/handles/multi-key-acquisition.js';
 import { SingleLockHandle } from '../../../lib/core/queue/single-lock-handle.js';
 import { Lease } from '../../../lib/core/queue/lease.js';
 import { LockManager } from '../../../lib/core/lock-manager.js';
@@ -167,6 +169,31 @@ export const coreBugs: readonly PlantedBug[] = [
       }),
   },
   {
+    name: 'a call waits for the keys of its back-off while it holds a later one',
+    caughtBy: 'back-offs',
+    family,
+    plant: () => plantInSpeculativeRequests({ waitMs: 100 }),
+  },
+  {
+    name: 'a busy key after a back-off is reported as a failure',
+    caughtBy: 'back-offs',
+    byNoOther: true,
+    family,
+    plant: () => plantInSpeculativeRequests({ isSpeculative: false }),
+  },
+  {
+    name: 'a call backs off without a limit',
+    caughtBy: 'back-offs',
+    family,
+    plant: () =>
+      replaceMethod(MultiKeyAcquisition.prototype, 'backOff', (original) => {
+        return function (this: never) {
+          original.call(this);
+          Object.assign(this, { backOffCount: 0 });
+        };
+      }),
+  },
+  {
     name: 'a backend error is reported as contention',
     caughtBy: 'correct answers',
     byNoOther: true,
@@ -180,6 +207,14 @@ export const coreBugs: readonly PlantedBug[] = [
       }),
   },
 ];
+
+function plantInSpeculativeRequests(change: Partial<LockRequest>): () => void {
+  return replaceMethod(LocalQueue.prototype, 'acquire', (original) => {
+    return function (this: never, request: LockRequest, ...rest: never[]) {
+      original.call(this, (request.isSpeculative ? { ...request, ...change } : request) as never, ...rest);
+    };
+  });
+}
 
 interface PrivateClaim {
   readonly runtime: {

@@ -22,6 +22,9 @@ export interface CallerRole {
   readonly runWithReservation?: (options: ReservationRunOptions, body: (lock: Lock) => Promise<void>) => Promise<void>;
 }
 
+/** The keys that only nested calls add to the key of their outer call. They come after all others, as they must. */
+export const NESTED_KEYS = ['x', 'y'];
+
 const OWN = new Error('thrown by the body');
 const LATEST_WRITE_MS = 400;
 
@@ -66,6 +69,7 @@ export class Caller {
         mode: this.maxHolders === 1 ? 'exclusive' : this.maxHolders === 2 ? { limit: 2 } : 'shared',
         waitMs: pace * rng.oneOf(0, 20, 300, 2_000, Infinity, Infinity),
       }),
+      ...(!isReserved && typeof this.keys !== 'string' && { operation: name }),
       ...(isReserved && rng.chance(0.7) && { waitMs: pace * rng.oneOf(20, 300, 2_000) }),
       ...(rng.chance(0.2) && { leaseMs: rng.oneOf(...process.family.leasesMs) }),
       ...(rng.chance(0.1) && { maxHoldMs: rng.oneOf(1, 50, 800) }),
@@ -165,8 +169,9 @@ export class Caller {
       history.record('exited', { caller });
     };
     const waitMs = rng.oneOf(0, 30, Infinity);
-    const calls = [0, 1, 2].map(() => {
-      return locks.run(lock.keys[0]!, { reentrant: true, waitMs, mode: rng.oneOf('shared', mode) }, body);
+    const calls = [[], NESTED_KEYS.slice(1), NESTED_KEYS].map((keys, index) => {
+      const options = { reentrant: true, waitMs, mode: rng.oneOf('shared', mode), operation: `${caller}.${index}` };
+      return locks.run([lock.keys[0]!, ...keys], options, body);
     });
     for (const result of await Promise.allSettled(calls)) {
       if (result.status === 'rejected' && !isLockError(result.reason)) this.onRefused(result.reason);

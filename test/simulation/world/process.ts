@@ -1,7 +1,7 @@
 import { type LockBackend } from '../../../lib/backends/index.js';
 import { type LockEvent, LockManager } from '../../../lib/core/index.js';
 import { type Family, type Store } from '../families/family.js';
-import { type Fault } from '../history.js';
+import { type Fault, KEY_EVENTS } from '../history.js';
 import { Machine } from '../kernel/machine.js';
 import { type SimulationContext } from './simulation-context.js';
 import { Network } from './network.js';
@@ -37,7 +37,10 @@ export function startProcess(context: SimulationContext, family: Family, store: 
   const locks = new LockManager(options, { clock: machine, random });
   const process = { name, family, machine, network, backend, locks };
   if (rng.chance(0.7)) {
-    locks.subscribe(({ type }: LockEvent) => {
+    locks.subscribe((event: LockEvent) => {
+      const { key, operation: caller } = event;
+      const type = KEY_EVENTS.find((each) => each === event.type);
+      if (caller !== undefined && type !== undefined) history.record('emitted', { caller, key, type });
       if (type === 'queued') injectFaultByChance(process, context, 0.1);
     });
   }

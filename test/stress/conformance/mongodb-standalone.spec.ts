@@ -1,4 +1,4 @@
 import { describeMongoDbConformance } from '../../support/suites/mongodb-conformance.js';
 import { WITHOUT_LOAD } from '../../support/suites/selections.js';
 
-describeMongoDbConformance(WITHOUT_LOAD, { standalone: true });
+describeMongoDbConformance(WITHOUT_LOAD, 'standalone server');

@@ -12,6 +12,8 @@ export const REPLICA_SET_NAME = 'rs';
 export interface MongoDbOptions {
   /** Starts a server without a replica set, which has no change streams and no transactions. */
   readonly standalone?: boolean;
+  /** Default: `REPLICA_SET_NAME`. */
+  readonly replicaSetName?: string;
   /** A version that conda-forge has. */
   readonly version?: string;
   /** Further command-line options of the server. */
@@ -20,13 +22,16 @@ export interface MongoDbOptions {
   readonly env?: NodeJS.ProcessEnv;
 }
 
+/** What a test needs of a server or of a sharded cluster. */
+export type MongoDbEndpoint = Pick<MongoDbServer, 'port' | 'url' | 'client' | 'stop'>;
+
 /** Starts a MongoDB server on a free loopback port, by default as the primary of a replica set of one. */
 export async function startMongoDb(options: MongoDbOptions = {}): Promise<MongoDbServer> {
   const server = await startWithRetry(async () => new MongoDbServer(await findFreePort(), options));
   if (options.standalone) return server;
   try {
     const members = [{ _id: 0, host: `127.0.0.1:${server.port}` }];
-    await server.admin.command({ replSetInitiate: { _id: REPLICA_SET_NAME, members } });
+    await server.admin.command({ replSetInitiate: { _id: options.replicaSetName ?? REPLICA_SET_NAME, members } });
     await server.untilPrimary();
     return server;
   } catch (error) {
@@ -67,7 +72,13 @@ export class MongoDbServer extends TestServer {
   }
 
   protected command(): ServerCommand {
-    const { standalone, version = MONGODB_VERSION, args = [], env = {} } = this.options;
+    const {
+      standalone,
+      replicaSetName = REPLICA_SET_NAME,
+      version = MONGODB_VERSION,
+      args = [],
+      env = {},
+    } = this.options;
     return {
       command: join(installFromCondaForge('mongodb', version), 'bin/mongod'),
       args: [
@@ -75,7 +86,7 @@ export class MongoDbServer extends TestServer {
         ...['--wiredTigerCacheSizeGB=0.25', '--setParameter=diagnosticDataCollectionEnabled=false'],
         // Expired documents are deleted each second instead of each minute, and tests can set fail points.
         ...['--setParameter=ttlMonitorSleepSecs=1', '--setParameter=enableTestCommands=1'],
-        ...(standalone ? [] : [`--replSet=${REPLICA_SET_NAME}`, '--oplogSize=64']),
+        ...(standalone ? [] : [`--replSet=${replicaSetName}`, '--oplogSize=64']),
         ...args,
       ],
       env,

@@ -3,13 +3,23 @@ import { MongoBackend } from '../../../lib/backends/mongodb/index.js';
 import { getConformanceProcessArgs } from '../conformance/conformance-process-args.js';
 import { describeFullConformance } from '../conformance/describe-full-conformance.js';
 import type { FullSelection } from '../conformance/full-fixture.interface.js';
-import { type MongoDbServer, startMongoDb } from '../servers/mongodb-server.js';
+import { type MongoDbEndpoint, startMongoDb } from '../servers/mongodb-server.js';
+import { startShardedCluster } from '../servers/mongodb-sharded-cluster.js';
+
+const TOPOLOGIES = {
+  'replica set': () => startMongoDb(),
+  'standalone server': () => startMongoDb({ standalone: true }),
+  'sharded cluster': () => startShardedCluster(2),
+};
 
 /** Runs the cases of a selection on MongoDB. */
-export function describeMongoDbConformance(selection: FullSelection, { standalone = false } = {}): void {
-  describe(standalone ? 'a standalone MongoDB server' : 'a MongoDB replica set', () => {
-    let server: MongoDbServer;
-    beforeAll(async () => void (server = await startMongoDb({ standalone })));
+export function describeMongoDbConformance(
+  selection: FullSelection,
+  topology: keyof typeof TOPOLOGIES = 'replica set',
+): void {
+  describe(`a MongoDB ${topology}`, () => {
+    let server: MongoDbEndpoint;
+    beforeAll(async () => void (server = await TOPOLOGIES[topology]()));
     afterAll(() => server.stop());
 
     describeFullConformance(
@@ -25,7 +35,7 @@ export function describeMongoDbConformance(selection: FullSelection, { standalon
             .db()
             .collection('nestjs_locked')
             .countDocuments({ value: { $exists: true } }),
-        skip: standalone ? [{ test: 'notifications', reason: 'a standalone server has no change streams' }] : [],
+        skip: topology === 'replica set' ? [] : [{ test: 'notifications', reason: 'the waiters poll' }],
       },
       { it: it.concurrent, ...selection },
     );

@@ -115,6 +115,21 @@ describe('a busy key', () => {
     await world.finish(Promise.all([holder.release(), waiters]));
     expect(world.clock.now() - releasedAt).toBeLessThan(600);
   });
+
+  it('is polled little more often by 128 processes than by 64', async () => {
+    const countPolls = async (processCount: number): Promise<number> => {
+      const world = new World(MYSQL);
+      const holder = await world.finish(world.createManager().acquire('k'));
+      const waiters = Array.from({ length: processCount }, () => world.createManager().run('k', () => undefined));
+      await world.clock.advance(1_000);
+      const before = world.requests.length;
+      await world.clock.advance(2_000);
+      const count = world.requests.length - before;
+      await world.finish(Promise.all([holder.release(), ...waiters]));
+      return count;
+    };
+    expect((await countPolls(128)) / (await countPolls(64))).toBeLessThan(1.35);
+  });
 });
 
 describe('a newcomer, while four callers of another process take turns', () => {

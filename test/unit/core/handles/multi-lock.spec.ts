@@ -1,6 +1,12 @@
-import { describe, expect, it } from '@jest/globals';
+import { describe, expect, it, jest } from '@jest/globals';
 import { LockConfigError, LockNotAcquiredError } from '../../../../lib/core/index.js';
-import { trackPromise, TestCluster } from '../../../support/backends/test-cluster.js';
+import {
+  type ClusterProcess,
+  getRetainedState,
+  NO_RETAINED_STATE,
+  trackPromise,
+  TestCluster,
+} from '../../../support/backends/test-cluster.js';
 import { flushPromises } from '../../../support/time/virtual-clock.js';
 
 describe('a lock of several keys', () => {
@@ -42,6 +48,8 @@ describe('a lock of several keys', () => {
     const holder = await world.process().locks.acquire('b');
     const { locks, network } = world.process({ leaseMs: 1_000 });
     network.notifications = false;
+    // The call then keeps its first key.
+    jest.spyOn(network, 'inspect').mockRejectedValue(new Error('connection reset'));
     const acquiring = trackPromise(locks.acquire(['a', 'b'], { waitMs: 60_000 }));
     await world.clock.advance(10);
     await world.dropQueue('a');
@@ -181,5 +189,150 @@ describe('maxHoldMs of several keys', () => {
     await busy.release();
     await world.clock.advance(1_000);
     expect(running.value).toEqual([true, false]);
+  });
+});
+
+describe('a call for several keys that waits for one of them', () => {
+  /** Lets other processes hold a key in turns. Returns a function that ends that. */
+  function keepBusy(world: TestCluster, key: string, holdMs: number, processCount = 2): () => void {
+    const stop = new AbortController();
+    for (let count = 0; count < processCount; count += 1) {
+      const { locks } = world.process({ waitMs: Infinity });
+      void (async () => {
+        while (!stop.signal.aborted) await locks.run(key, () => world.after(holdMs));
+      })();
+    }
+    return () => stop.abort();
+  }
+
+  const countAcquisitions = ({ events }: ClusterProcess, key: string): number =>
+    events.filter((event) => event.type === 'acquired' && event.key === key).length;
+
+  it.each(['another', 'the same'])(
+    'frees the others during a long hold in %s process, and keeps its place',
+    async (where) => {
+      const world = new TestCluster();
+      const { locks } = world.process();
+      const payout = await (where === 'another' ? world.process().locks : locks).acquire('c');
+      const transfer = trackPromise(locks.acquire(['a', 'b', 'c', 'd']));
+      await world.clock.advance(100);
+      const later = trackPromise(world.process().locks.acquire('c'));
+      await world.clock.advance(500);
+      expect([await world.queueLength('a'), await world.queueLength('b')]).toEqual([0, 0]);
+      await payout.release();
+      await world.clock.advance(1);
+      expect([transfer.value?.held, transfer.value?.keys, later.state]).toEqual([
+        true,
+        ['a', 'b', 'c', 'd'],
+        'pending',
+      ]);
+      expect(await world.process().locks.tryAcquire('a')).toBeNull();
+      await transfer.value?.release();
+      expect(getRetainedState(locks)).toEqual(NO_RETAINED_STATE);
+    },
+  );
+
+  it('keeps the others in a deep queue of short calls, which it rarely looks at', async () => {
+    const world = new TestCluster();
+    const stop = keepBusy(world, 'b', 50, 100);
+    await world.clock.advance(10);
+    const process = world.process();
+    const inspect = jest.spyOn(process.network, 'inspect');
+    const transfer = trackPromise(process.locks.acquire(['a', 'b']));
+    await world.clock.advance(6_000);
+    stop();
+    expect([transfer.value?.waitedMs, countAcquisitions(process, 'a')]).toEqual([4_990, 1]);
+    expect(inspect.mock.calls.length).toBeLessThan(10);
+  });
+
+  it('gives up the awaited key if an earlier one is busy by then, and reports no failure', async () => {
+    const world = new TestCluster();
+    const [other, process] = [world.process(), world.process()];
+    const payout = await other.locks.acquire('b');
+    const transfer = trackPromise(process.locks.acquire(['a', 'b']));
+    await world.clock.advance(1_000);
+    const deposit = await other.locks.acquire('a');
+    await payout.release();
+    await world.clock.advance(1);
+    expect([transfer.state, await world.queueLength('b')]).toEqual(['pending', 0]);
+    await deposit.release();
+    await world.clock.advance(1);
+    expect(transfer.value?.held).toBe(true);
+    expect(process.events.filter(({ type }) => type === 'acquire-failed' || type === 'aborted')).toEqual([]);
+  });
+
+  it('outlasts a failure of the backend while it takes the others again', async () => {
+    const world = new TestCluster();
+    const payout = await world.process().locks.acquire('b');
+    const { locks, network } = world.process();
+    const transfer = trackPromise(locks.acquire(['a', 'b']));
+    await world.clock.advance(1_000);
+    network.fault = (call) => (call === 'attempt' ? 'not sent' : 'none');
+    await payout.release();
+    await world.clock.advance(3_000);
+    network.fault = () => 'none';
+    await world.clock.advance(3_000);
+    expect(transfer.value?.held).toBe(true);
+  });
+
+  it('fails once when waitMs is over after a back-off', async () => {
+    const world = new TestCluster();
+    await world.process().locks.acquire('b');
+    const { locks, events } = world.process();
+    const transfer = trackPromise(locks.acquire(['a', 'b'], { waitMs: 1_000 }));
+    await world.clock.advance(1_000);
+    expect(transfer.error).toMatchObject({ code: 'LOCK_NOT_ACQUIRED', key: 'b', waitedMs: 1_000 });
+    expect(events.map(({ type }) => type)).toEqual(['acquired', 'queued', 'released', 'acquire-failed']);
+    expect(getRetainedState(locks)).toEqual(NO_RETAINED_STATE);
+  });
+
+  it.each([
+    [5, 5, 20_000, 1],
+    [1_000, 5, 20_000, 1],
+    [5, 1_000, 20_000, 4],
+    [1_000, 1_000, 20_000, 3],
+    [1_000, 1_000, Infinity, 4],
+  ])('gets keys that are always busy, for %i and %i ms, within %d ms', async (firstMs, secondMs, waitMs, turns) => {
+    const world = new TestCluster();
+    const stops = [keepBusy(world, 'a', firstMs), keepBusy(world, 'b', secondMs)];
+    await world.clock.advance(1);
+    const process = world.process();
+    const transfer = trackPromise(process.locks.run(['a', 'b'], { waitMs }, () => countAcquisitions(process, 'a')));
+    await world.clock.advance(20_000);
+    for (const stop of stops) stop();
+    expect(transfer).toEqual({ state: 'fulfilled', value: turns });
+  });
+
+  it('leaves the key of an outer call held, and does not block its other nested calls', async () => {
+    const world = new TestCluster();
+    const [other, { locks }] = [world.process(), world.process()];
+    const payout = await other.locks.acquire('c');
+    const outer = trackPromise(
+      locks.run('b', async (lock) => {
+        const nest = (keys: string[]) => locks.run(keys, { reentrant: true }, () => lock.held);
+        return Promise.all([nest(['a', 'b', 'c']), nest(['a', 'b']).finally(() => payout.release())]);
+      }),
+    );
+    await world.clock.advance(1_000);
+    expect(outer.value).toEqual([true, true]);
+  });
+
+  it('frees the ordinary keys of runWithReservation, whose key stays reserved', async () => {
+    const world = new TestCluster();
+    const [other, { locks }] = [world.process(), world.process()];
+    await locks.reserve('a', { owner: 'ann', ttlMs: 60_000 });
+    const payout = await other.locks.acquire('c');
+    const run = trackPromise(
+      locks.runWithReservation(
+        { key: 'a', owner: 'ann' },
+        { additionalKeys: ['b', 'c'], waitMs: 5_000 },
+        ({ keys }) => keys,
+      ),
+    );
+    await world.clock.advance(1_000);
+    expect([await other.locks.tryAcquire('a'), await world.queueLength('b')]).toEqual([null, 0]);
+    await payout.release();
+    await world.clock.advance(1);
+    expect(run.value).toEqual(['a', 'b', 'c']);
   });
 });

@@ -1,0 +1,44 @@
+import { type Entry, filterEvents } from '../history.js';
+import { type Oracle } from './oracle.js';
+
+/** A call gets each key once, and at most once more after each of its three back-offs. */
+const MAX_GRANTS = 4;
+
+/**
+ * A call for several keys cannot deadlock, because it never waits for a key while it holds a later one. It cannot
+ * starve, because its back-offs are bounded. A back-off is not reported as a failure.
+ */
+export const backOffs: Oracle = {
+  name: 'back-offs',
+  check(history) {
+    const calls = new Map<string, Entry<'emitted'>[]>();
+    for (const entry of filterEvents(history, 'emitted'))
+      calls.set(entry.caller, [...(calls.get(entry.caller) ?? []), entry]);
+    return [...calls.values()].flatMap(checkCall);
+  },
+};
+
+function checkCall(events: readonly Entry<'emitted'>[]): string[] {
+  const found: string[] = [];
+  const held = new Set<string>();
+  const grants = new Map<string, number>();
+  let hasFailed = false;
+  for (const { caller, key, type } of events) {
+    if (type === 'released' || type === 'lost') {
+      held.delete(key);
+      continue;
+    }
+    if (hasFailed) found.push(`${caller} went on after it had reported a failure`);
+    if (type === 'acquire-failed') hasFailed = true;
+    else if (type === 'queued') {
+      const later = [...held].find((each) => each > key);
+      if (later !== undefined) found.push(`${caller} waits for ${key} while it holds ${later}`);
+    } else {
+      held.add(key);
+      grants.set(key, (grants.get(key) ?? 0) + 1);
+    }
+  }
+  for (const [key, count] of grants)
+    if (count > MAX_GRANTS) found.push(`${events[0]?.caller} got ${key} ${count} times`);
+  return found;
+}
