@@ -25,6 +25,9 @@ const SETTLE_TIMEOUT_MS = 60_000;
 /** By then, everything has expired that a late call may leave in a store. */
 const LAST_CALLS_MS = 2_000;
 const KEYS = ['a', 'b', 'c', ...NESTED_KEYS];
+const BUSY_KEYS = ['a', 'b', 'c', ['a', 'b'], ['b', 'c'], ['a', 'b', 'c']];
+/** The time within which the callers of the busy keys arrive. */
+const BUSY_MS = 10_000;
 /** How many callers share one key at once, in which part of the seeds: many, and enough to exhaust the stack. */
 const BURSTS = [
   { everySeeds: 50, callers: 150 },
@@ -66,6 +69,7 @@ class SimulationRun {
     const { rng, chaosMs, simulation, context, store } = this;
     if (this.family.reservations === undefined) this.call(4 + rng.below(16), chaosMs);
     else this.reserve();
+    if (this.family.hasBusyKeys) for (const keys of BUSY_KEYS) this.call(12, BUSY_MS, { keys });
     const burst = BURSTS.findLast(({ everySeeds }) => this.seed % everySeeds === everySeeds / 2);
     if (burst !== undefined) this.call(burst.callers, chaosMs / 10, { isInBurst: true });
     for (let faults = rng.below(6); faults > 0; faults -= 1) {

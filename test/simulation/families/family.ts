@@ -26,6 +26,8 @@ export interface Family {
   readonly reservations?: { readonly maxLateMs: number };
   /** Whether the processes are shut down and replaced again and again, and no fault happens. */
   readonly hasDeployments?: boolean;
+  /** Whether more callers arrive than the keys can serve, and many of them want several keys. */
+  readonly hasBusyKeys?: boolean;
   open(context: SimulationContext): Store;
 }
 

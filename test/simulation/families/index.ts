@@ -1,3 +1,4 @@
+import { createBusyKeysFamily } from './busy-keys.family.js';
 import { createCasFamily, createCasReservationsFamily } from './cas.family.js';
 import { createDeploymentsFamily } from './deployments.family.js';
 import { type Family } from './family.js';
@@ -11,6 +12,8 @@ const lockFamilies = [createMemoryFamily(), createCasFamily(), createRedisFamily
 export const families: readonly Family[] = [
   ...lockFamilies,
   ...lockFamilies.map(createDeploymentsFamily),
+  // A back-off is the work of the core alone, and the other families cover its requests.
+  createBusyKeysFamily(createMemoryFamily()),
   createMemoryReservationsFamily(),
   createCasReservationsFamily(),
   createRedisReservationsFamily(),

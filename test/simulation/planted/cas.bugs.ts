@@ -22,7 +22,7 @@ export const casBugs: readonly PlantedBug[] = [
   {
     name: 'the holder of a claim counts its lease from the reply',
     caughtBy: 'mutual exclusion',
-    firstSeed: 195,
+    firstSeed: 477,
     // Some holders get their replies much later than others see the heartbeat.
     family: {
       ...createCasFamily({ drift: LOW_DRIFT }),
@@ -40,7 +40,7 @@ export const casBugs: readonly PlantedBug[] = [
   {
     name: 'an observer counts the lease of a claim from its request, which is too early',
     caughtBy: 'mutual exclusion',
-    firstSeed: 1_463,
+    firstSeed: 1_620,
     // If a read takes long, the heartbeat is often written meanwhile, and the next one follows soon.
     family: {
       ...createCasFamily({ drift: LOW_DRIFT, through: withSlowReads }),

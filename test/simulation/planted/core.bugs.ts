@@ -16,6 +16,7 @@ import { SingleLockHandle } from '../../../lib/core/queue/single-lock-handle.js'
 import { Lease } from '../../../lib/core/queue/lease.js';
 import { LockManager } from '../../../lib/core/lock-manager.js';
 import { Semaphore } from '../../../lib/utils/semaphore.js';
+import { createBusyKeysFamily } from '../families/busy-keys.family.js';
 import { createDeploymentsFamily } from '../families/deployments.family.js';
 import { createMemoryFamily } from '../families/memory.family.js';
 import { type PlantedBug, replaceGetter, replaceMethod } from './planted-bug.js';
@@ -58,7 +59,7 @@ export const coreBugs: readonly PlantedBug[] = [
   {
     name: 'a lock stays held after its machine was suspended',
     caughtBy: 'mutual exclusion',
-    firstSeed: 480,
+    firstSeed: 750,
     family,
     plant: () =>
       replaceMethod(
@@ -171,20 +172,21 @@ export const coreBugs: readonly PlantedBug[] = [
   {
     name: 'a call waits for the keys of its back-off while it holds a later one',
     caughtBy: 'back-offs',
-    family,
+    family: createBusyKeysFamily(family),
     plant: () => plantInSpeculativeRequests({ waitMs: 100 }),
   },
   {
     name: 'a busy key after a back-off is reported as a failure',
     caughtBy: 'back-offs',
     byNoOther: true,
-    family,
+    family: createBusyKeysFamily(family),
     plant: () => plantInSpeculativeRequests({ isSpeculative: false }),
   },
   {
     name: 'a call backs off without a limit',
     caughtBy: 'back-offs',
-    family,
+    firstSeed: 156,
+    family: createBusyKeysFamily(family),
     plant: () =>
       replaceMethod(MultiKeyAcquisition.prototype, 'backOff', (original) => {
         return function (this: never) {

@@ -18,7 +18,7 @@ export const reservationsBugs: readonly PlantedBug[] = [
     name: 'a change of a reservation ignores the revision, so a delayed request undoes a later success',
     caughtBy: 'reservations',
     byNoOther: true,
-    firstSeed: 88,
+    firstSeed: 314,
     family: withChangedRequests(async (request, backend) => {
       if (request.type !== 'change') return request;
       const { entry } = await backend.updateReservation!({ type: 'read', key: request.key });
@@ -49,7 +49,7 @@ export const reservationsBugs: readonly PlantedBug[] = [
   {
     name: 'the claim of a run is handed off to a local waiter, past the reservation',
     caughtBy: 'reservations',
-    firstSeed: 299,
+    firstSeed: 512,
     family: createMemoryReservationsFamily(),
     plant: () =>
       replaceMethod(LocalQueue.prototype, 'canHandOff', (canHandOff) => {
