@@ -6,10 +6,8 @@ import { CompositeLockHandle } from './composite-lock-handle.js';
 import { confirmHeld } from './confirm-held.js';
 import type { LockHandle } from './lock-handle.js';
 
-/** After this many back-offs, a call keeps its keys while it waits, so that it cannot starve. */
-const MAX_BACK_OFFS = 3;
 /** A back-off may cost the call its places in the queues. So it happens only in a wait that begins this early. */
-const BACK_OFF_WAIT_FRACTION = 1 / 4;
+const BACK_OFF_WAIT_FRACTION = 1 / 2;
 
 /** What a MultiKeyAcquisition needs from its lock manager. The last two methods return a function that unsubscribes. */
 export interface KeySource {
@@ -26,7 +24,8 @@ export interface KeySource {
  *
  * If the queue of the awaited key stands still, the call backs off: it releases the earlier keys, and stays in that
  * queue. When it has the awaited key, it tries each earlier key once. If one is busy, it releases the awaited key and
- * waits for the busy one. So it never waits for a key while it holds a later one, and cannot deadlock (docs/adr/0002).
+ * waits for the busy one. So it never waits for a key while it holds a later one, and cannot deadlock. From then on,
+ * it keeps its keys, so that it cannot starve (docs/adr/0002).
  */
 export class MultiKeyAcquisition {
   private readonly startedAt: number;
@@ -35,7 +34,7 @@ export class MultiKeyAcquisition {
   /** All locks that the call has had, including the released ones. */
   private readonly acquired: LockHandle[] = [];
   private readonly listenerRemovers: (() => void)[] = [];
-  private backOffCount = 0;
+  private hasLostPlace = false;
 
   constructor(
     private readonly runtime: Runtime,
@@ -55,7 +54,7 @@ export class MultiKeyAcquisition {
         const index = held.length;
         const lock = await this.waitFor(key);
         if (held.length === index || (await this.retake(keys.slice(0, index)))) held.push(lock);
-        else void lock.release();
+        else this.giveUpPlace(lock);
       }
       const composite = new CompositeLockHandle(runtime, held, keys.toSorted(), this.waitedMs);
       if (!composite.held) await confirmHeld(runtime, composite, request);
@@ -85,7 +84,7 @@ export class MultiKeyAcquisition {
     const { request, source, waitedMs } = this;
     const acquiring = source.acquire(key, { ...request, waitMs: Math.max(0, request.waitMs - waitedMs) });
     const mayBackOff =
-      this.backOffCount < MAX_BACK_OFFS &&
+      !this.hasLostPlace &&
       waitedMs < request.waitMs * BACK_OFF_WAIT_FRACTION &&
       this.held.some(({ isReentered }) => !isReentered);
     const stopWatching = mayBackOff
@@ -105,7 +104,6 @@ export class MultiKeyAcquisition {
   private backOff(): void {
     // A call that has lost a key fails, and must not get it again, because it may have been forced to give up.
     if (this.held.some(({ loss }) => loss !== undefined)) return;
-    this.backOffCount += 1;
     for (const lock of this.held.splice(0)) void lock.release();
   }
 
@@ -119,6 +117,11 @@ export class MultiKeyAcquisition {
       // The call waits for that key next, which either outlasts the cause of this error or reports it.
       return false;
     }
+  }
+
+  private giveUpPlace(lock: LockHandle): void {
+    this.hasLostPlace = true;
+    void lock.release();
   }
 
   private track(lock: LockHandle): LockHandle {

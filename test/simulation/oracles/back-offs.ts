@@ -1,8 +1,8 @@
 import { type Entry, filterEvents } from '../history.js';
 import { type Oracle } from './oracle.js';
 
-/** A call gets each key once, and at most once more after each of its three back-offs. */
-const MAX_GRANTS = 4;
+/** A call for three keys gets the first one once, and at most once more after a back-off for each of the others. */
+const MAX_GRANTS = 3;
 
 /**
  * A call for several keys cannot deadlock, because it never waits for a key while it holds a later one. It cannot

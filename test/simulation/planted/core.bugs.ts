@@ -185,13 +185,13 @@ export const coreBugs: readonly PlantedBug[] = [
   {
     name: 'a call backs off without a limit',
     caughtBy: 'back-offs',
-    firstSeed: 156,
+    firstSeed: 26,
     family: createBusyKeysFamily(family),
     plant: () =>
-      replaceMethod(MultiKeyAcquisition.prototype, 'backOff', (original) => {
-        return function (this: never) {
-          original.call(this);
-          Object.assign(this, { backOffCount: 0 });
+      replaceMethod(MultiKeyAcquisition.prototype, 'giveUpPlace', (original) => {
+        return function (this: never, lock: never) {
+          original.call(this, lock);
+          Object.assign(this, { hasLostPlace: false });
         };
       }),
   },

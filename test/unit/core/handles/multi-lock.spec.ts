@@ -1,5 +1,5 @@
 import { describe, expect, it, jest } from '@jest/globals';
-import { LockConfigError, LockNotAcquiredError } from '../../../../lib/core/index.js';
+import { LockConfigError, type LockManager, LockNotAcquiredError } from '../../../../lib/core/index.js';
 import {
   type ClusterProcess,
   getRetainedState,
@@ -287,20 +287,63 @@ describe('a call for several keys that waits for one of them', () => {
   });
 
   it.each([
-    [5, 5, 20_000, 1],
-    [1_000, 5, 20_000, 1],
-    [5, 1_000, 20_000, 4],
-    [1_000, 1_000, 20_000, 3],
-    [1_000, 1_000, Infinity, 4],
-  ])('gets keys that are always busy, for %i and %i ms, within %d ms', async (firstMs, secondMs, waitMs, turns) => {
+    [5, 5, 1],
+    [1_000, 5, 1],
+    [5, 1_000, 2],
+    [1_000, 1_000, 2],
+  ])('gets keys that are always busy, for %i and %i ms, in %i turns', async (firstMs, secondMs, turns) => {
     const world = new TestCluster();
     const stops = [keepBusy(world, 'a', firstMs), keepBusy(world, 'b', secondMs)];
     await world.clock.advance(1);
     const process = world.process();
-    const transfer = trackPromise(process.locks.run(['a', 'b'], { waitMs }, () => countAcquisitions(process, 'a')));
-    await world.clock.advance(20_000);
+    const transfer = trackPromise(process.locks.run(['a', 'b'], () => countAcquisitions(process, 'a')));
+    await world.clock.advance(9_000);
     for (const stop of stops) stop();
     expect(transfer).toEqual({ state: 'fulfilled', value: turns });
+  });
+
+  it('keeps the others if it has used half of its waitMs for them', async () => {
+    const world = new TestCluster();
+    const other = world.process().locks;
+    const [deposit] = [await other.acquire('a'), await other.acquire('b')];
+    trackPromise(world.process().locks.acquire(['a', 'b']));
+    await world.clock.advance(10_000);
+    await deposit.release();
+    await world.clock.advance(5_000);
+    expect(await world.queueLength('a')).toBe(1);
+  });
+
+  it('does not delay a key for each of the calls that want it', async () => {
+    const world = new TestCluster();
+    await world.process().locks.acquire('shop');
+    const { locks } = world.process();
+    for (let count = 0; count < 30; count += 1) trackPromise(locks.acquire(['a', 'shop']));
+    const unrelated = trackPromise(locks.acquire(['a', 'b']));
+    await world.clock.advance(500);
+    expect(unrelated.state).toBe('fulfilled');
+  });
+
+  it.each<[string, (locks: LockManager, work: (ms: number) => Promise<void>) => Promise<unknown>]>([
+    [
+      'one long reader among short ones',
+      (locks, work) =>
+        Promise.all([100, 300, 500, 700, 5_000].map((ms) => locks.run('b', { mode: 'shared' }, () => work(ms)))),
+    ],
+    [
+      'a reservation with many short runs',
+      async (locks, work) => {
+        await locks.reserve('b', { owner: 'ann', ttlMs: 60_000 });
+        for (let run = 0; run < 50; run += 1)
+          await locks.runWithReservation({ key: 'b', owner: 'ann' }, () => work(100));
+      },
+    ],
+  ])('frees the others behind %s', async (_name, occupy) => {
+    const world = new TestCluster();
+    void occupy(world.process({ maxLocalHandOffs: 0 }).locks, (ms) => world.after(ms));
+    await world.clock.advance(1);
+    trackPromise(world.process().locks.acquire(['a', 'b']));
+    await world.clock.advance(500);
+    expect(await world.queueLength('a')).toBe(0);
   });
 
   it('leaves the key of an outer call held, and does not block its other nested calls', async () => {
