@@ -14,11 +14,13 @@ export const backOffs: Oracle = {
     const calls = new Map<string, Entry<'emitted'>[]>();
     for (const entry of filterEvents(history, 'emitted'))
       calls.set(entry.caller, [...(calls.get(entry.caller) ?? []), entry]);
-    return [...calls.values()].flatMap(checkCall);
+    // `runWithReservation` starts again for as long as another run uses its reservation.
+    const runs = new Set(filterEvents(history, 'reservationRequested').map(({ caller }) => caller));
+    return [...calls].flatMap(([caller, events]) => checkCall(events, runs.has(caller) ? Infinity : MAX_GRANTS));
   },
 };
 
-function checkCall(events: readonly Entry<'emitted'>[]): string[] {
+function checkCall(events: readonly Entry<'emitted'>[], maxGrants: number): string[] {
   const found: string[] = [];
   const held = new Set<string>();
   const grants = new Map<string, number>();
@@ -39,6 +41,6 @@ function checkCall(events: readonly Entry<'emitted'>[]): string[] {
     }
   }
   for (const [key, count] of grants)
-    if (count > MAX_GRANTS) found.push(`${events[0]?.caller} got ${key} ${count} times`);
+    if (count > maxGrants) found.push(`${events[0]?.caller} got ${key} ${count} times`);
   return found;
 }
