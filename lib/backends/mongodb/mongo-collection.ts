@@ -111,9 +111,10 @@ export class MongoCollection {
   async insert(write: CasWrite): Promise<Modification | undefined> {
     await this.verify();
     const [placeholder, version] = [-createRandomId(), this.predictor.predict()];
-    const hasNoValue = { _id: write.key, version: { $type: 'long' }, writtenAt: { $exists: false } };
+    // The placeholder of another process stays. Otherwise, many insertions could undo each other's work for ever.
+    const isTombstone = { _id: write.key, version: { $type: 'long', $gt: 0 }, writtenAt: { $exists: false } };
     const updates = [
-      { q: hasNoValue, u: createPlaceholder(placeholder), upsert: true },
+      { q: isTombstone, u: createPlaceholder(placeholder), upsert: true },
       { q: COUNTER_FILTER, u: createProposal(version), upsert: true },
       { q: { _id: write.key, version: placeholder }, u: createReplacement(write, version) },
     ];

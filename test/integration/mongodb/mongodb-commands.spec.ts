@@ -236,6 +236,16 @@ describe('a placeholder', () => {
     expect(await store.read('key')).toMatchObject({ version, value: A });
   });
 
+  it('is not replaced by that of another insertion, so that many insertions cannot starve each other', async () => {
+    const { store, documents } = await setUp();
+    await store.read('key');
+    const placeholder = await documents.findOne({ _id: 'key' });
+    // The insertion ends after its first command.
+    await failNext('findAndModify', { errorCode: 8 });
+    await expect(store.write(createWrite('key', A, null, true))).rejects.toThrow();
+    expect(await documents.findOne({ _id: 'key' })).toEqual(placeholder);
+  });
+
   it('lets exactly one of many insertions succeed, while others read the key', async () => {
     const { store } = await setUp();
     for (let round = 0; round < 10; round += 1) {
