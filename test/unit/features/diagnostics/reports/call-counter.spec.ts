@@ -139,8 +139,12 @@ it('a leader whose fence has failed long ago still counts the loss of its lock',
 });
 
 it('a lock that the backend forgets while its call waits for a second key is reported as forgotten', async () => {
+  const first = await world.process().locks.acquire('a');
   const other = await world.process().locks.acquire('b');
-  void trackPromise(run(['a', 'b'], {}));
+  void trackPromise(run(['a', 'b'], { waitMs: 30_000 }));
+  // After half of waitMs, the call no longer backs off.
+  await world.clock.advance(16_000);
+  await first.release();
   await world.clock.advance(0);
   await world.dropQueue('a');
   await world.clock.advance(9_000);

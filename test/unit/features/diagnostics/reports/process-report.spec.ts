@@ -87,14 +87,20 @@ describe('the report of a process', () => {
     await close(locks, other);
   });
 
-  it('names the keys that a call for several keys holds while it waits for the next', async () => {
+  it.each([
+    ['keeps, because it got them after half of waitMs', 31_000, ['b', 'a']],
+    ['holds after a back-off, which are none', 0, []],
+  ])('names the keys that a waiting call for several keys %s', async (_, firstWaitMs, heldKeys) => {
     const locks = open();
     const other = open();
+    const first = await other.acquire('a');
     void other.run('c', () => never).catch(() => undefined);
     void locks.run(['c', 'a', 'b'], { operation: 'A.all' }, () => never).catch(() => undefined);
+    await clock.advance(firstWaitMs);
+    await first.release();
     await clock.advance(4_000);
     const waiting = (await reports()).flatMap((report) => report!.waiting);
-    expect(waiting).toMatchObject([{ key: 'c', operation: 'A.all', heldKeys: ['b', 'a'] }]);
+    expect(waiting).toMatchObject([{ key: 'c', operation: 'A.all', heldKeys }]);
     await close(locks, other);
   });
 
