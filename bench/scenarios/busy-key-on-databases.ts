@@ -13,7 +13,6 @@ const LOADS: readonly Load[] = [
   { count: 2, inBursts: false },
   { count: 8, inBursts: false },
   { count: 32, inBursts: false },
-  { count: 128, inBursts: false },
   { count: 8, inBursts: true },
   { count: 32, inBursts: true },
 ];
@@ -27,9 +26,15 @@ export const busyKeyOnDatabases = [
       `${POLL_MS} ms, then \`deleteOne\`.`,
   ),
   createScenario(
+    { name: 'many-replicas', title: 'A busy key with many replicas' },
+    ['Redis', 'PostgreSQL', 'MariaDB'],
+    [8, 32, 128].map((count) => ({ count, inBursts: false })),
+    'MongoDB is left out, because 128 replicas of nestjs-locked can overload it on two cores, so that calls fail.',
+  ),
+  createScenario(
     { name: 'busy-service', title: 'A busy key on ZooKeeper and etcd' },
     ['ZooKeeper', 'etcd'],
-    LOADS.filter(({ count }) => count <= 32),
+    LOADS,
     'The recipe of ZooKeeper uses the same driver as nestjs-locked.',
   ),
 ];
