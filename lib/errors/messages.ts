@@ -10,10 +10,20 @@ export function stringifyForLog(value: unknown): string {
   return JSON.stringify(value).replace(CONTROL_CHARACTERS, escape);
 }
 
+/**
+ * Shortens a text to at most `maxLength` characters, of which the last is an ellipsis. The text is cut after a word,
+ * unless its first word is already too long. Mask secrets first, because a part of a secret is no longer recognized.
+ */
+export function truncate(text: string, maxLength: number): string {
+  if (text.length <= maxLength) return text;
+  const wholeWords = /^.*\S(?=\s)/s.exec(text.slice(0, maxLength))?.[0];
+  return `${wholeWords ?? text.slice(0, maxLength - 1).replace(/\p{Surrogate}$/u, '')}…`;
+}
+
 /** Formats a key for a message: in quotes, on one line, and truncated if it is long. */
 export function quote(key: string): string {
   const quoted = stringifyForLog(key);
-  return quoted.length > 120 ? `${quoted.slice(0, 117)}…"` : quoted;
+  return quoted.length > 120 ? `${truncate(quoted, 118)}"` : quoted;
 }
 
 /** Formats a duration for a message, in milliseconds, seconds, minutes or hours. */

@@ -1,8 +1,11 @@
 import type { IncomingMessage } from 'node:http';
+import { maskUserInfo, truncate } from '../../errors/messages.js';
 
 /** The HTTP statuses with which a proxy reports a temporary problem. */
 const TEMPORARY_STATUSES = new Set([408, 429, 500, 502, 503, 504]);
 const PAYLOAD_TOO_LARGE = 413;
+/** An error quotes only the start of a response, which may be a whole web page. */
+const MAX_QUOTED_LENGTH = 200;
 
 /** An error that etcd itself has sent. */
 export class EtcdResponseError extends Error {
@@ -42,7 +45,7 @@ export async function readResponse(
   const { code, message } = body;
   if (typeof code === 'number' && typeof message === 'string') throw new EtcdResponseError(redact(message), statusCode);
   if (statusCode === PAYLOAD_TOO_LARGE) throw new Error('the request is too large for a proxy');
-  const description = `HTTP status ${statusCode}: ${redact(text).slice(0, 200).trim()}`;
+  const description = `HTTP status ${statusCode}: ${truncate(maskUserInfo(redact(text)).trim(), MAX_QUOTED_LENGTH)}`;
   const isTemporary = TEMPORARY_STATUSES.has(statusCode) || statusCode > 504;
   throw new Error(isTemporary ? description : `unexpected response with ${description}`);
 }

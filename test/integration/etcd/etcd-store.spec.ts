@@ -361,6 +361,12 @@ describe('a connection to etcd', () => {
     expect([isLockError(error), error.message]).toEqual([false, 'HTTP status 502: Bad Gateway']);
   });
 
+  it('masks the long response of a proxy, and then cuts it after a word', async () => {
+    const body = `http://app:${'sesame'.repeat(50)}@etcd ${'is unreachable '.repeat(50)}`;
+    const error = await captureError(open({ url: await startHttpServer(502, body) }).read('key'));
+    expect(error.message).toMatch(/^HTTP status 502: http:\/\/\*{3}@etcd( is| unreachable)+…$/);
+  });
+
   it('does not time out while the event loop is blocked', async () => {
     const reading = open({ commandTimeoutMs: 2_000 }).read('never written');
     Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 2_100);

@@ -1,6 +1,7 @@
 import { INTERNAL_KEY_PREFIX, MAX_KEY_BYTES } from '../../../core/api/keys.js';
 import type { Call, CallResult, LockObserver, Loss } from '../../../core/api/lock-observer.interface.js';
 import { isLockError } from '../../../errors/lock.error.js';
+import { truncate } from '../../../errors/messages.js';
 import type { Clock } from '../../../utils/clock.js';
 import { jobOperations } from '../../jobs/records/job-operations.js';
 import { type Classification, classifyCall, type KnownErrors } from './classify-call.js';
@@ -123,7 +124,7 @@ export class CallCounter implements LockObserver {
   }
 
   private findName(fullName: string): string {
-    const name = fullName.slice(0, MAX_NAME_LENGTH);
+    const name = truncate(fullName, MAX_NAME_LENGTH);
     return this.operations.size < MAX_OPERATIONS || this.operations.has(name) ? name : OTHER_OPERATIONS;
   }
 

@@ -2,7 +2,7 @@ import type { Call, CallResult } from '../../../core/api/lock-observer.interface
 import { LockLostError } from '../../../errors/lock-lost.error.js';
 import { LockNotAcquiredError } from '../../../errors/lock-not-acquired.error.js';
 import { isLockError, type LockError } from '../../../errors/lock.error.js';
-import { getMessageWithoutDocsLink, maskUserInfo } from '../../../errors/messages.js';
+import { getMessageWithoutDocsLink, maskUserInfo, truncate } from '../../../errors/messages.js';
 import type { Failure } from './operation-report.js';
 
 /** An aborted call counts as timed out after this wait, because a caller may limit its wait with a signal. */
@@ -75,7 +75,7 @@ function isAboutOtherCall(error: LockError): boolean {
 }
 
 function fail(error: unknown): Classification {
-  const message = maskUserInfo(getMessageWithoutDocsLink(error)).slice(0, MAX_MESSAGE_LENGTH);
+  const message = truncate(maskUserInfo(getMessageWithoutDocsLink(error)), MAX_MESSAGE_LENGTH);
   return { outcome: 'failed', message, error };
 }
 

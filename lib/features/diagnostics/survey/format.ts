@@ -1,5 +1,5 @@
 import type { ProcessInfo } from '../../../core/api/process-info.js';
-import { maskUserInfo } from '../../../errors/messages.js';
+import { maskUserInfo, truncate } from '../../../errors/messages.js';
 import type { ProcessSnapshot } from '../reports/process-report.js';
 
 /** Longer code is truncated, because a key may have hundreds of characters. */
@@ -14,16 +14,17 @@ export function escapeText(text: string): string {
 }
 
 /**
- * Formats the message of an error for the end of a sentence, which has its own period. Put a colon before it, because
- * the command line redacts passwords only after a colon.
+ * Formats the message of an error as the end of a sentence, with a period unless the message was truncated. Put a colon
+ * before it, because the command line redacts passwords only after a colon.
  */
 export function formatReason(message: string): string {
-  return escapeText(maskUserInfo(message)).replace(/\.$/, '');
+  const reason = escapeText(maskUserInfo(message));
+  return /[.…]$/.test(reason) ? reason : `${reason}.`;
 }
 
 /** Marks a key, a method, a job or an option as code in a sentence. */
 export function formatAsCode(text: string): string {
-  return `\`${escapeText(text.length > MAX_CODE_LENGTH ? `${text.slice(0, MAX_CODE_LENGTH)}…` : text)}\``;
+  return `\`${escapeText(truncate(text, MAX_CODE_LENGTH))}\``;
 }
 
 /** Returns the display name of a process: its host, with its process ID if other processes run on the same host. */

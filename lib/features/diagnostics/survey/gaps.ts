@@ -71,9 +71,9 @@ function* findMissingEvidence(snapshot: Snapshot, { probe, unconfirmedProcesses 
   if (probe?.hasEvidence === false && probeError === undefined) {
     const reason =
       probe.failure === undefined
-        ? 'the test lock has not been granted and released yet'
+        ? 'the test lock has not been granted and released yet.'
         : `the test lock was refused: ${formatReason(probe.failure.message)}`;
-    yield { kind: 'unprobed', sentence: `It is not known whether locks work, because ${reason}.` };
+    yield { kind: 'unprobed', sentence: `It is not known whether locks work, because ${reason}` };
   }
   const [report] = unconfirmedProcesses;
   if (report !== undefined) {
@@ -101,7 +101,7 @@ function* findUnreadData({ unreadableJobCount }: Snapshot, coverage: Coverage): 
 
 function describeMissingList(noun: string, { error }: ReadStatus): string {
   if (error === undefined) return `The ${noun} have not been listed yet.`;
-  return `The ${noun} could not be listed: ${formatReason(error)}.`;
+  return `The ${noun} could not be listed: ${formatReason(error)}`;
 }
 
 function* findMissingReports(unreportedKeys: readonly string[], keysInTrouble: ReadonlySet<string>): Generator<Gap> {

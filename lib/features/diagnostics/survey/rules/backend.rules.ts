@@ -9,13 +9,13 @@ import type { Problem } from './rule.interface.js';
 export function detectUnavailableBackend({ backend, backendError, probeError }: Snapshot): readonly Problem[] {
   const problem = { severity: 'critical', subject: backend } as const;
   if (backendError !== undefined) {
-    const sentence = `${capitalize(backend)} does not answer: ${formatReason(backendError)}.`;
+    const sentence = `${capitalize(backend)} does not answer: ${formatReason(backendError)}`;
     const remedy =
       'Until it answers, no lock is granted, and those that are held end with their leases. Check its server.';
     return [{ ...problem, kind: 'backend-down', sentence, remedy }];
   }
   if (probeError === undefined) return [];
-  const sentence = `${capitalize(backend)} answers reads, but a test lock has failed: ${formatReason(probeError)}.`;
+  const sentence = `${capitalize(backend)} answers reads, but a test lock has failed: ${formatReason(probeError)}`;
   const remedy =
     'The calls of the application fail in the same way. Check whether the server is full, or is read-only after a ' +
     'failover.';

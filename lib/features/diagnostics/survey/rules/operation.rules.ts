@@ -107,8 +107,8 @@ function describeKeys(keys: readonly string[]): string {
 
 function describeLatest({ processes }: Snapshot, { agoMs, message, outcome, report }: Failure): string {
   const processName = formatProcessName(report.process, processes);
-  const reasonText = message === undefined ? '' : `: ${formatReason(message)}`;
-  return `The last one ${VERBS[outcome]} ${formatDuration(agoMs)} ago on ${processName}${reasonText}.`;
+  const reasonText = message === undefined ? '.' : `: ${formatReason(message)}`;
+  return `The last one ${VERBS[outcome]} ${formatDuration(agoMs)} ago on ${processName}${reasonText}`;
 }
 
 /** No remedy lets more callers in than the application has chosen. */

@@ -162,6 +162,13 @@ it('an invalid key is not kept, and an error that cannot be described does not r
   emitWarning.mockRestore();
 });
 
+it('a long message is masked first, and then cut after a word', async () => {
+  const error = new LockConfigError(`redis://app:${'sesame'.repeat(100)}@db ${'is unreachable '.repeat(50)}`);
+  await run('a', {}, () => Promise.reject(error)).catch(ignore);
+  const message = counter.toReport().operations[0]?.failures[0]?.message;
+  expect(message).toMatch(/^redis:\/\/\*{3}@db( is| unreachable)+…$/);
+});
+
 it('the rows are bounded, and no call is left out', async () => {
   await locks.run('a', done);
   for (let index = 0; index < 500; index += 1) await run('a', { operation: `Order.${index}` });

@@ -266,6 +266,12 @@ describe('the diagnosis', () => {
     for (const { remedy } of findings) expect(remedy).toMatch(/^[A-Z].{30,}\.$/);
   });
 
+  it('cuts a long key after a word, and puts no period after a message that was cut', () => {
+    const key = 'search for '.repeat(20);
+    expect(diagnose({ ...calm, queues: [queue(key)] })[0]?.sentence).toMatch(/`(search for )+search…` for 9 s/);
+    expect(diagnose({ ...calm, backendError: 'it is…' })[0]?.sentence).toBe('Redis does not answer: it is…');
+  });
+
   it.each(healthy)('raises no alarm for %s', (_name, now) => {
     expect(diagnose({ ...calm, ...now })).toEqual([]);
   });
