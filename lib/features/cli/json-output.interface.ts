@@ -119,6 +119,7 @@ export interface ClaimOutput {
   readonly fencingToken: string | null;
   /** Null if the claim has no lease that runs out. */
   readonly leaseLeftMs: number | null;
+  /** When the claim joined the queue. Its current caller may have come later. */
   readonly since: string | null;
   readonly process: {
     readonly application: string | null;

@@ -1,5 +1,10 @@
 import type { ProcessInfo } from '../../../core/api/process-info.js';
-import { type HoldingCaller, type ProcessSnapshot, SILENT_AFTER_MS } from '../reports/process-report.js';
+import {
+  type HoldingCaller,
+  type ProcessSnapshot,
+  SILENT_AFTER_MS,
+  type WaitingCaller,
+} from '../reports/process-report.js';
 import type { Snapshot } from './snapshot.interface.js';
 
 /** Failed calls are a warning until none has failed for this long. */
@@ -77,6 +82,22 @@ export function findReportedHolder(
     if (holder !== undefined) return { ...holder, heldMs: holder.heldMs + report.ageMs, heldMsAtReport: holder.heldMs };
   }
   return undefined;
+}
+
+/**
+ * Returns the caller that had waited longest for the key when its process last reported. Its wait is not extended by
+ * the age of the report, because it may have given up since. A report from before the claim is about other callers.
+ */
+export function findReportedWaiter(
+  key: string,
+  processInfo: ProcessInfo | undefined,
+  claimAgeMs: number | undefined,
+  processes: readonly ProcessSnapshot[],
+): WaitingCaller | undefined {
+  return findLiveReports(processInfo, processes)
+    .filter(({ ageMs }) => claimAgeMs === undefined || ageMs < claimAgeMs)
+    .flatMap(({ waiting }) => waiting.filter((caller) => caller.key === key))
+    .toSorted((a, b) => b.waitingMs - a.waitingMs)[0];
 }
 
 /** Returns whether all callers that wait for the key are leader candidates, for which a long wait is normal. */

@@ -18,7 +18,7 @@ export interface QueueSnapshot {
   readonly observedMs: number;
   /** The number of waiting claims. */
   readonly waiters: number;
-  /** How long the first waiting claim has waited. */
+  /** How long the first waiting claim has waited, possibly for several callers in turn. */
   readonly waitingMs: number;
 }
 

@@ -82,7 +82,7 @@ export interface CallerView {
   readonly claim: string;
   readonly process?: string | undefined;
   readonly operation?: string | undefined;
-  /** For how long the claim has held the key, or has waited for it. */
+  /** For how long the caller has held the key, or had waited for it at its last report. Undefined if not known. */
   readonly durationMs?: number | undefined;
   readonly isHolder: boolean;
   readonly isLeader: boolean;

@@ -9,7 +9,7 @@ import { formatAsCode, formatCount, formatProcessName } from './format.js';
 import { isOverdue, type JobSnapshot } from './job-runs.js';
 import { findByPrefix } from './key-list.js';
 import type { LockScanner } from './lock-scanner.js';
-import { countWaiters, findReportedHolder, isSilent } from './report-queries.js';
+import { countWaiters, findReportedHolder, findReportedWaiter, isSameProcess, isSilent } from './report-queries.js';
 import { getOperationSeverity } from './rules/operation.rules.js';
 import { LONG_HOLD_MS } from './survey.constants.js';
 import type {
@@ -215,22 +215,26 @@ export function buildCallerView(scanner: LockScanner, queue: CachedQueue, claim:
   // If the queue could not be read again, the hold may have ended, so its duration stays as it was.
   const staleMs = scanner.getStaleMs(queue.readAt);
   const processes = staleMs === undefined ? scanner.snapshot.processes : scanner.processes;
-  const { heldSince, holders, key } = queue;
+  const { heldSince, holders, key, waiters } = queue;
   const { leaseLeftMs, process: processInfo, reservation, since } = claim;
   const isHolder = holders.includes(claim);
   const isLock = isHolder && reservation === undefined;
-  // Prefer the process report, which names the current holder. The claim names only the caller that created it, but the
-  // lock may have been handed off to another caller since then.
-  const reported = isLock ? findReportedHolder(key, processInfo, processes) : undefined;
   const claimAgeMs = since && Date.now() - since.getTime();
-  const ownDurationMs = isLock && claim === holders[0] ? Math.round(performance.now() - heldSince) : claimAgeMs;
-  const durationMs = reported?.heldMs ?? (ownDurationMs && Math.max(0, ownDurationMs - (staleMs ?? 0)));
-  const isLeader = reported?.isLeader ?? false;
+  const ageMs = isLock && claim === holders[0] ? Math.round(performance.now() - heldSince) : claimAgeMs;
+  const ageAtReadMs = ageMs && Math.max(0, ageMs - (staleMs ?? 0));
+  // Prefer the process report, which names the current caller. A claim passes from one caller of its process to the
+  // next, even while it waits. So it names only its first caller, and its age is not the wait of its current one.
+  const holder = isLock ? findReportedHolder(key, processInfo, processes) : undefined;
+  const isFirstWaiterOfProcess =
+    processInfo !== undefined && claim === waiters.find((other) => isSameProcess(processInfo, other.process));
+  const waiter = isFirstWaiterOfProcess ? findReportedWaiter(key, processInfo, ageAtReadMs, processes) : undefined;
+  const durationMs = isHolder ? (holder?.heldMs ?? ageAtReadMs) : waiter?.waitingMs;
+  const isLeader = holder?.isLeader ?? false;
   const mayHang = (durationMs ?? 0) >= LONG_HOLD_MS || scanner.findingsByKey.get(key)?.isHanging === true;
   return {
     claim: claim.claim,
     process: processInfo && formatProcessName(processInfo, processes),
-    operation: reported?.operation ?? processInfo?.operation,
+    operation: (holder ?? waiter ?? processInfo)?.operation,
     durationMs,
     isHolder,
     isLeader,

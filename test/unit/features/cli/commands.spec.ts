@@ -280,6 +280,15 @@ describe('list and inspect', () => {
     });
   });
 
+  it('does not print the age of a claim as the wait of the caller that has taken it over', async () => {
+    await locks.acquire('order:7');
+    for (let seconds = 0; seconds < 77; seconds += 1) {
+      void trackPromise(locks.acquire('order:7', { operation: 'Orders.cancel', waitMs: 5_000 }));
+      await advanceSeconds(1);
+    }
+    expect((await run(['inspect', 'order:7'])).stdout).toMatch(/ waits +Orders\.cancel on \S+ +- /);
+  });
+
   it('escapes the characters of a key that would control the terminal, and keeps the key exact in JSON', async () => {
     const key = 'a\u009b2J\u202e\u{e0041}';
     await locks.acquire(key, { operation: '\u001b[2J\n' });

@@ -17,7 +17,7 @@ import type { LockBackend } from 'nestjs-locked/backend';
 import { LockDashboardModule } from 'nestjs-locked/dashboard';
 import { MemoryBackend } from 'nestjs-locked/memory';
 import { LockDashboardService } from '../../../../lib/features/dashboard/lock-dashboard.service.js';
-import type { ViewModel } from '../../../../lib/features/diagnostics/survey/survey.interface.js';
+import type { CallerView, ViewModel } from '../../../../lib/features/diagnostics/survey/survey.interface.js';
 import { advanceSeconds, freezeTime, LogCollector } from '../../../support/applications/apps.js';
 import { trackPromise } from '../../../support/backends/test-cluster.js';
 import { triggerReporter } from '../diagnostics/trigger-reporter.js';
@@ -69,8 +69,8 @@ class Replica {
     };
   }
 
-  async look(): Promise<ViewModel> {
-    const response = this.module.get(LockDashboardService).getState('', undefined);
+  async look(key?: string): Promise<ViewModel> {
+    const response = this.module.get(LockDashboardService).getState('', key);
     const tracked = trackPromise(response);
     for (let step = 0; step < 50 && tracked.state === 'pending'; step += 1) await advanceSeconds(step < 10 ? 0 : 0.1);
     return (await response).state;
@@ -349,6 +349,67 @@ describe('the operations on the page', () => {
       durationMs: live.keys.rows[0]!.holder!.durationMs,
     });
     expect(findings.filter(({ isHanging }) => isHanging)).toEqual([]);
+  });
+});
+
+describe('a waiter on the page', () => {
+  afterEach(closeReplicas);
+
+  async function startWithHolder(options?: LockModuleOptions): Promise<readonly [web: Replica, other: Replica]> {
+    const [web, other] = [await start(), await start([], options)];
+    void trackPromise(web.locks.run('order:1', hang));
+    await pass(1);
+    return [web, other];
+  }
+
+  function wait({ locks }: Replica, operation: string, waitMs: number): void {
+    void trackPromise(locks.acquire('order:1', { operation, waitMs }));
+  }
+
+  async function listWaiters(web: Replica): Promise<readonly CallerView[]> {
+    return (await web.look('order:1')).queue?.claims.filter(({ isHolder }) => !isHolder) ?? [];
+  }
+
+  it('shows its own wait and operation, although it has taken over the claim of earlier callers', async () => {
+    const [web, other] = await startWithHolder();
+    wait(other, 'Orders.first', 5_000);
+    await pass(12, () => wait(other, 'Orders.cancel', 5_000));
+    // The reports have another age at each look.
+    for (let look = 0; look < 6; look += 1) {
+      await pass(2, () => wait(other, 'Orders.cancel', 5_000));
+      const waiters = await listWaiters(web);
+      expect(waiters[0]?.durationMs).toBeLessThanOrEqual(5_000);
+      expect(waiters).toMatchObject([{ operation: 'Orders.cancel' }]);
+    }
+  });
+
+  it('shows no wait once its process has gone silent', async () => {
+    const [web, other] = await startWithHolder();
+    wait(other, 'Orders.cancel', 600_000);
+    await pass(4);
+    other.refuses = (_request, name) => name.startsWith('report');
+    await pass(8);
+    expect(await listWaiters(web)).toMatchObject([{ operation: 'Orders.cancel', durationMs: undefined }]);
+  });
+
+  it('does not show the wait of a reported caller that has left with its claim', async () => {
+    const [web, other] = await startWithHolder();
+    wait(other, 'Orders.first', 5_500);
+    await pass(6);
+    wait(other, 'Orders.cancel', 600_000);
+    expect(await listWaiters(web)).toMatchObject([{ operation: 'Orders.cancel', durationMs: undefined }]);
+  });
+
+  it('does not show the wait of an earlier claim of its process', async () => {
+    const [web, other] = await startWithHolder({ maxLocalHandOffs: 0 });
+    wait(other, 'Orders.first', 600_000);
+    await pass(6);
+    wait(other, 'Orders.cancel', 600_000);
+    await pass(6);
+    expect(await listWaiters(web)).toMatchObject([
+      { operation: 'Orders.first', durationMs: 11_000 },
+      { operation: 'Orders.cancel', durationMs: undefined },
+    ]);
   });
 });
 
