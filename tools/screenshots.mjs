@@ -1,6 +1,6 @@
-// Takes screenshots of a calm and a troubled dashboard, at two widths and in both themes.
+// Takes screenshots of a calm, a troubled and a crowded dashboard, at two widths and in both themes.
 // Usage: node tools/screenshots.mjs FOLDER
-// The file page-of-locks.png in that folder is the picture for docs/images.
+// The file dashboard.png in that folder is the picture for docs/images.
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { transformSync } from '@swc/core';
@@ -14,14 +14,14 @@ if (folder === undefined) throw new Error('Name the folder for the screenshots: 
 
 const source = readFileSync(join(ROOT, 'test/integration/dashboard/fixtures.ts'), 'utf8');
 const { code } = transformSync(source, { jsc: { parser: { syntax: 'typescript' }, target: 'es2022' } });
-const { CALM, TROUBLED } = await import(`data:text/javascript,${encodeURIComponent(code)}`);
+const { CALM, CROWDED, TROUBLED } = await import(`data:text/javascript,${encodeURIComponent(code)}`);
 
 // Chromium does not start as root with its sandbox.
 const browser = await chromium.launch({ executablePath: requireProgram('chromium'), args: ['--no-sandbox'] });
 try {
-  for (const [name, state] of Object.entries({ calm: CALM, troubled: TROUBLED })) {
+  for (const [name, state] of Object.entries({ calm: CALM, troubled: TROUBLED, crowded: CROWDED })) {
     const page = await openPage(state);
-    for (const width of [390, 1366]) {
+    for (const width of [390, 1280]) {
       for (const colorScheme of /** @type {const} */ (['light', 'dark'])) {
         await page.setViewportSize({ width, height: 800 });
         await page.emulateMedia({ colorScheme });
@@ -29,11 +29,12 @@ try {
       }
     }
   }
-  // The picture for the README ends before the processes.
+  // The picture for the documentation has one open finding, and ends before the processes.
   const page = await openPage(TROUBLED);
+  await page.locator('.finding summary').first().dispatchEvent('click');
   const { y } = await page.getByRole('region', { name: 'Processes' }).boundingBox();
   const clip = { x: 0, y: 0, width: 1248, height: y };
-  await page.screenshot({ path: join(folder, 'page-of-locks.png'), fullPage: true, clip });
+  await page.screenshot({ path: join(folder, 'dashboard.png'), fullPage: true, clip });
 } finally {
   await browser.close();
 }

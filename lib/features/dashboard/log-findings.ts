@@ -93,10 +93,11 @@ export function logFindings(scanner: LockScanner): void {
 function describeFailedWrite(backend: string, error: unknown): Finding {
   const kind = 'backend-down';
   const reason = formatReason(getMessageWithoutDocsLink(error));
-  const sentence = `${capitalize(backend)} does not answer, or refuses writes: ${reason}`;
+  const title = `${capitalize(backend)} does not answer, or refuses writes`;
+  const sentence = `${title}: ${reason}`;
   const remedy = 'No lock is granted meanwhile. Check whether its server is reachable, full or read-only.';
   const id = `${kind}:${backend}`;
-  return { id, kind, severity: 'critical', since: Date.now(), sentence, remedy, keys: [], isHanging: false };
+  return { id, kind, severity: 'critical', since: Date.now(), title, sentence, remedy, keys: [], isHanging: false };
 }
 
 /**

@@ -138,7 +138,8 @@ export const TROUBLED: ViewModel = {
       kind: 'long-hold',
       severity: 'warning',
       since: NOW - 128_000,
-      sentence: '`Orders.ship` on web-1 has held `order:4711` for 2 min, and 291 calls timed out.',
+      title: '`Orders.ship` has held `order:4711` for 2 minutes',
+      sentence: '`Orders.ship` on web-1 has held `order:4711` for 2 minutes, and 291 calls timed out.',
       remedy:
         'Look for what it waits for, such as a request without a timeout. Free the key only if it hangs: ' +
         'the next caller gets it, but the code of this one is not stopped.',
@@ -151,6 +152,7 @@ export const TROUBLED: ViewModel = {
       kind: 'unsuccessful-run',
       severity: 'warning',
       since: NOW - (NOW % HOUR),
+      title: 'A run of `Invoices.export` has failed',
       sentence: `\`Invoices.export\` of 03:00 UTC failed on web-2 after 1 s. ${exportError}`,
       remedy: 'The log of that replica has the error.',
       keys: [],
@@ -180,6 +182,70 @@ export const TROUBLED: ViewModel = {
       reportJob,
     ],
   },
+};
+
+/** Five findings of different kinds, in an application with many operations. */
+export const CROWDED: ViewModel = {
+  ...TROUBLED,
+  state: 'critical',
+  headline: '4 problems. The worst: silent process (`mail:outbox`).',
+  findings: [
+    {
+      service,
+      id: 'silent-process:web-3',
+      kind: 'silent-process',
+      severity: 'critical',
+      since: NOW - 8_000,
+      title: 'web-3 is silent, and holds 2 keys',
+      sentence: 'web-3 has been silent for 8 s, and holds `mail:outbox` and 1 other key.',
+      remedy:
+        'It is paused, it has died, or its event loop is blocked. Its keys become free when their leases end, ' +
+        'and a process that runs again is told of the loss. Restart it if it does not come back.',
+      keys: ['mail:outbox', 'import:catalog'],
+      isHanging: false,
+    },
+    ...TROUBLED.findings,
+    {
+      service,
+      id: 'operation:Stock.reserve',
+      kind: 'lost-locks',
+      severity: 'warning',
+      since: NOW - 95_000,
+      title: '3 of 896 calls of `Stock.reserve` lost the lock',
+      sentence:
+        '3 of 896 calls of `Stock.reserve` (less than 1 %) lost the lock in the last five minutes. Example keys: ' +
+        '`stock:1042`, `stock:77`, `stock:310`. The last one lost the lock 95 s ago on web-2.',
+      remedy:
+        'The process did not run for 12 s. Look for code that blocks its event loop, such as a large `JSON.parse` or ' +
+        'a synchronous call. If there is none, the machine was paused or has too little CPU time. Two callers may ' +
+        'have worked at the same time, so check what they wrote.',
+      keys: ['stock:1042', 'stock:77', 'stock:310'],
+      isHanging: false,
+      operation: 'Stock.reserve',
+    },
+    {
+      service,
+      id: 'operation:Orders.pay',
+      kind: 'failed-calls',
+      severity: 'notice',
+      since: NOW - 4 * MINUTE,
+      title: '2 of 614 calls of `Orders.pay` failed',
+      sentence:
+        '2 of 614 calls of `Orders.pay` (less than 1 %) failed in the last five minutes. Example key: `wallet:81`. ' +
+        'The last one failed 3 minutes ago on web-1: Cannot take the lock "wallet:81" inside a transaction, because ' +
+        'the lock would be released before the commit, and the next caller would read old data. Take the lock in ' +
+        'the caller of the transaction, or leave the transaction where it is started, so that the lock is held…',
+      remedy:
+        'The message names the cause. If a server has failed a request, check that server and the connection to it.',
+      keys: ['wallet:81'],
+      isHanging: false,
+      operation: 'Orders.pay',
+    },
+  ],
+  operations: [
+    ...TROUBLED.operations,
+    ...['Wallets.transfer', 'Webhooks.receive', 'Seats.hold'].map((name) => createOperation(name, { ran: 40 })),
+  ],
 };
 
 export const INCOMPLETE: ViewModel = {

@@ -3,13 +3,13 @@ import type { CanActivate } from '@nestjs/common';
 import { getLockServiceToken, LockModule, LockService } from 'nestjs-locked';
 import { LockDashboardModule } from 'nestjs-locked/dashboard';
 import { MemoryBackend } from 'nestjs-locked/memory';
-import type { BrowserContextOptions, Page } from 'playwright-core';
+import type { BrowserContextOptions, Locator, Page } from 'playwright-core';
 import type { ViewModel } from '../../../lib/features/diagnostics/survey/survey.interface.js';
 import { startApp } from '../../e2e/dashboard/applications.js';
 import { HangingBackend } from '../../e2e/dashboard/hanging.backend.js';
 import { until } from '../../support/time/until.js';
 import { expectAccessible, type OpenPage, useBrowser } from './browser.js';
-import { CALM, INCOMPLETE, selectKey, TROUBLED } from './fixtures.js';
+import { CALM, CROWDED, INCOMPLETE, selectKey, TROUBLED } from './fixtures.js';
 
 const HOSTILE = `<img src=x onerror="document.title='taken'">\u202e&amp;<script>document.title='taken'</script>`;
 
@@ -17,9 +17,14 @@ const HOSTILE = `<img src=x onerror="document.title='taken'">\u202e&amp;<script>
 async function hang(locks: LockService, key: string, page: Page): Promise<void> {
   void locks.run(key, { operation: 'Orders.ship' }, () => new Promise(() => undefined)).catch(() => undefined);
   void locks.acquire(key, { operation: 'Orders.look', waitMs: 600_000 }).catch(() => undefined);
-  await page.getByText(/^Orders\.ship on .+ has held .+ while 1 caller waits\.$/).waitFor();
+  await page.getByText(/^Orders\.ship on .+ has held .+ while 1 caller waits\.$/).waitFor({ state: 'attached' });
   await locks.run(key, { waitMs: 1 }, () => undefined).catch(() => undefined);
-  await page.getByText(/^Orders\.ship on .+ has held .+ and 1 call timed out\.$/).waitFor();
+  await page.getByText(/^Orders\.ship on .+ has held .+ and 1 call timed out\.$/).waitFor({ state: 'attached' });
+}
+
+async function getBottom(locator: Locator): Promise<number> {
+  const box = await locator.boundingBox();
+  return box === null ? Infinity : box.y + box.height;
 }
 
 describe('the page', () => {
@@ -39,6 +44,7 @@ describe('the page', () => {
       await hang(locks, 'order:1', page);
       await page.locator('#keys').getByRole('link', { name: 'order:2' }).click();
       await page.locator('#queue').getByText('0 callers waiting.').waitFor();
+      await page.locator('.finding summary').filter({ hasText: 'Orders.ship' }).click();
       await page.locator('#diagnosis').getByRole('button', { name: 'Free the key…' }).focus();
       await page.keyboard.press('Enter');
       await page.getByRole('dialog', { name: 'Free this key?' }).getByText('is not stopped').waitFor();
@@ -104,6 +110,7 @@ describe('the page', () => {
     void locks.run(HOSTILE, { operation: HOSTILE }, () => new Promise(() => undefined)).catch(() => undefined);
     void locks.acquire(HOSTILE, { waitMs: 600_000 }).catch(() => undefined);
     const { page, consoleProblems, close } = await browser.open(`${url}/locks`);
+    await page.locator('.finding summary').click();
     await page.locator('.finding').getByRole('link').click();
     await page.locator('#queue').getByRole('button', { name: 'Free the key…' }).click();
     await page.getByRole('dialog').waitFor();
@@ -146,6 +153,7 @@ describe('the page', () => {
     const { page, consoleProblems, close } = await browser.open(`${url}/locks#order:1`);
     await page.locator('#keys').getByRole('button', { name: 'Free the key…' }).waitFor();
     backend.hang();
+    await page.getByText('Memory does not answer', { exact: true }).click();
     await page.getByText('Memory does not answer: no response within 2000 ms.').waitFor();
     expect(await page.getByRole('button').count()).toBe(0);
     expect(await page.locator('#keys tbody tr:not(.stale), .figure:not(.stale)').count()).toBe(0);
@@ -172,9 +180,8 @@ describe('the page', () => {
       );
     await Promise.all(Array.from({ length: 85 }, (_, id) => pay(id)));
     const { page, close } = await browser.open(`${url}/locks`, { viewport: { width: 390, height: 660 } });
-    await page.getByText('85 of 170 calls of Orders.pay (50 %) timed out').waitFor();
-    const box = await page.locator('.finding').boundingBox();
-    expect(box!.y + box!.height).toBeLessThan(660);
+    await page.getByText('85 of 170 calls of Orders.pay timed out').waitFor();
+    expect(await getBottom(page.locator('.finding'))).toBeLessThan(660);
     await close();
   });
 
@@ -199,7 +206,7 @@ describe('the page', () => {
     });
     const { page, close } = await browser.open(`${url}/locks`);
     await hang(app.get(LockService), 'a', page);
-    await page.locator('#diagnosis').getByRole('link', { name: 'a' }).click();
+    await page.locator('#keys').getByRole('link', { name: 'a' }).click();
     const free = page.locator('#queue').getByRole('button', { name: 'Free the key…' });
     await free.waitFor();
     const closed = app.close();
@@ -234,6 +241,7 @@ describe('the page', () => {
       const { page, consoleProblems, close } = await show(() => TROUBLED, { viewport: { width, height: 800 } });
       await page.locator('#keys').getByRole('link', { name: 'order:4711' }).click();
       await page.locator('#queue').getByRole('button').waitFor();
+      await page.locator('.finding summary').first().click();
       const buttons = await page.getByRole('button', { name: 'Free the key…' }).all();
       // The finding, the selected key, and the rows of two long holds. The leader and the reservation have none.
       expect(buttons).toHaveLength(4);
@@ -259,8 +267,8 @@ describe('the page', () => {
       await page.getByRole('img', { name: 'Timed out: 291 calls in five minutes, at most 31 in 10 s' }).count(),
     ).toBe(1);
     const finding = page.locator('.finding').first();
-    expect(await finding.innerText()).toMatch(/^WARNING\s+since 03:10 \(2 min\)/);
-    expect(await finding.locator('strong code').allTextContents()).toEqual(['Orders.ship', 'order:4711']);
+    expect(await finding.innerText()).toMatch(/^WARNING\s[^]+\ssince 03:10 \(2 min\)$/);
+    expect(await finding.locator('summary code').allTextContents()).toEqual(['Orders.ship', 'order:4711']);
     expect(await page.locator('body').textContent()).not.toContain('`');
     expect(await page.locator('#operations tbody tr').first().textContent()).toBe('Orders.cancel291');
     const jobs = page.locator('#jobs tbody tr');
@@ -269,6 +277,49 @@ describe('the page', () => {
     expect(await jobs.getByRole('img', { name: '16 completed, 3 failed, 1 missed, latest failed' }).count()).toBe(1);
     await close();
   });
+
+  it.concurrent('shows five findings, the counts and three locked keys on the first screen of a laptop', async () => {
+    const { page, close } = await show(() => CROWDED, { viewport: { width: 1280, height: 800 } });
+    expect(await page.locator('.finding').count()).toBe(5);
+    expect(await getBottom(page.locator('#figures'))).toBeLessThanOrEqual(800);
+    expect(await getBottom(page.locator('#keys tbody tr').nth(2))).toBeLessThanOrEqual(800);
+    await close();
+  });
+
+  it.concurrent('keeps a finding with long names in one line, and shortens nothing but its code', async () => {
+    const [operation, key] = ['Orders.ship'.repeat(11), 'order:4711'.repeat(12)];
+    const titles = [
+      `\`${operation}\` has held \`${key}\` for 119 minutes`,
+      `${'shop-7d9f8b6c5d-'.repeat(4)} (pid 1234567) is silent, and holds 40 keys`,
+    ];
+    const findings = TROUBLED.findings.map((finding, index) => ({ ...finding, title: titles[index] ?? '' }));
+    const state = { ...TROUBLED, headline: `2 problems. The worst: long hold (\`${key}\`).`, findings };
+    const { page, close } = await show(() => state, { viewport: { width: 1280, height: 800 } });
+    for (const finding of await page.locator('.finding').all()) {
+      expect((await finding.boundingBox())?.height).toBeLessThan(42);
+      expect(await finding.locator('.title').evaluate((title) => title.scrollWidth - title.clientWidth)).toBe(0);
+    }
+    await page.setViewportSize({ width: 390, height: 800 });
+    expect(await page.evaluate('document.documentElement.scrollWidth')).toBe(390);
+    await close();
+  });
+
+  it.concurrent(
+    'opens a finding with the keyboard, and keeps it open and focused when the findings change',
+    async () => {
+      let state = CROWDED;
+      const { page, close } = await show(() => state);
+      const remedy = page.getByText('The log of that replica has the error.');
+      expect(await remedy.isVisible()).toBe(false);
+      await page.locator('.finding summary').filter({ hasText: 'Invoices.export' }).press('Enter');
+      state = { ...TROUBLED, findings: TROUBLED.findings.toReversed() };
+      await page.getByText('2 problems.').waitFor();
+      expect(await remedy.isVisible()).toBe(true);
+      expect(await page.locator('details[open]').count()).toBe(1);
+      expect(await page.locator('summary:focus').textContent()).toContain('Invoices.export');
+      await close();
+    },
+  );
 
   it.concurrent.each([
     ['not everything was checked', INCOMPLETE, 'The process that holds order:4718 has written no report.'],

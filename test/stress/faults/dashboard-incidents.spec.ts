@@ -98,6 +98,7 @@ describe('the page of one of three replicas, and the command status', () => {
       replicas[2]!.execute({ type: 'repeat', ...call });
       await says('Orders.ship on', replicas[1]!.name, 'has held order:7 for', 'timed out');
       expect(replicas[2]!.lines).not.toContain('Orders.cancel has run');
+      await page.locator('.finding summary').first().click();
       await freeKey(page.locator('.finding').first());
       await replicas[2]!.untilPrinted('Orders.cancel has run');
     });
@@ -187,7 +188,8 @@ describe('the page of one of three replicas, and the command status', () => {
     replicas[2]!.execute(job);
     await replicas[1]!.stop();
     await page.locator('#jobs').getByText('crashed with its replica').waitFor();
-    await page.locator('.finding').filter({ hasText: 'crashed with' }).getByText(replicas[1]!.name).waitFor();
+    const finding = page.locator('.finding').filter({ hasText: 'crashed with' });
+    await finding.getByText(replicas[1]!.name).waitFor({ state: 'attached' });
     await says(replicas[1]!.name);
   });
 
@@ -265,13 +267,13 @@ async function expectFirstFindingOfStatus(status: Shop['status'], parts: readonl
 
 async function expectFirstFinding(page: Page, parts: readonly string[]): Promise<void> {
   const first = page.locator('.finding').first();
-  const cause = parts.reduce((found, hasText) => found.filter({ hasText }), first.locator('strong'));
+  const cause = parts.reduce((found, hasText) => found.filter({ hasText }), first.locator('.sentence'));
   try {
-    await cause.waitFor({ timeout: WITHIN_MS });
+    await cause.waitFor({ state: 'attached', timeout: WITHIN_MS });
   } catch (error) {
     throw new Error(`The page says: ${await page.locator('#state, #diagnosis').allTextContents()}`, { cause: error });
   }
-  expect((await first.locator('p').textContent())!.length).toBeGreaterThan(30);
+  expect((await first.locator('.remedy').textContent())!.length).toBeGreaterThan(30);
 }
 
 /** Lets 200 viewers ask as their pages would, each with another filter and other rows. */

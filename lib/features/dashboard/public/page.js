@@ -204,29 +204,39 @@ function buildBars(heights) {
   ];
 }
 
-function buildFinding({ id, isHanging, keys, remedy, sentence, service, severity, since }) {
+/** Builds one line with the title of a finding, which opens to show its details and its remedy. */
+function buildFinding({ id, isHanging, keys, remedy, sentence, service, severity, since, title }) {
   const links = keys.slice(0, MAX_LINKS).map((key) => createKeyLink(service, key));
   const more = keys.length > MAX_LINKS ? span('muted', `and ${formatNumber(keys.length - MAX_LINKS)} more`) : '';
+  const summary = createElement(
+    'summary',
+    {},
+    span('badge', createIcon(severity), severity),
+    span('title', ...buildSentence(title), formatServiceSuffix(service)),
+    span('since', 'since ', createTime(since, formatMinute(since)), ` (${formatAge(state.now - since)})`),
+  );
+  const explanation = createElement(
+    'div',
+    { class: 'explanation' },
+    createElement('p', { class: 'sentence' }, ...buildSentence(sentence), formatServiceSuffix(service)),
+    createElement('p', { class: 'remedy' }, ...buildSentence(remedy)),
+    span('links', ...links, more),
+    isHanging && keys.length === 1 ? createReleaseButton({ service, key: keys[0] }) : '',
+  );
   return createElement(
     'li',
-    { class: 'card finding', 'data-severity': severity, 'data-id': JSON.stringify([service, id]) },
-    createElement(
-      'div',
-      { class: 'meta' },
-      span('badge', createIcon(severity), severity),
-      span('muted', 'since ', createTime(since, formatMinute(since)), ` (${formatAge(state.now - since)})`),
-      span('links', ...links, more),
-    ),
-    createElement('strong', {}, ...buildSentence(sentence), formatServiceSuffix(service)),
-    createElement('p', {}, ...buildSentence(remedy)),
-    isHanging && keys.length === 1 ? createReleaseButton({ service, key: keys[0] }) : '',
+    { class: 'finding', 'data-severity': severity, 'data-id': JSON.stringify([service, id]) },
+    createElement('details', {}, summary, explanation),
   );
 }
 
-/** Sets the parts between backticks as code. The server escapes the backticks in keys, so they cannot end a part. */
+/**
+ * Sets the parts between backticks as code. The server escapes the backticks in keys, so they cannot end a part. Code
+ * has a tooltip, because the style sheet shortens it in a title.
+ */
 function buildSentence(sentence) {
   const parts = escapeInvisible(sentence).split('`');
-  return parts.map((part, index) => (index % 2 === 0 ? part : createElement('code', {}, part)));
+  return parts.map((part, index) => (index % 2 === 0 ? part : createElement('code', { title: part }, part)));
 }
 
 function buildOperationsTable(rows) {
@@ -604,10 +614,13 @@ function render(id, ...children) {
 
 /**
  * Recursively changes the attributes and children of `element` to match those of `desired`. Children are matched by
- * their `data-id`, or else by position, so that a focused button never becomes the button of another key.
+ * their `data-id`, or else by position, so that a focused button never becomes the button of another key. The
+ * attribute `open` is kept, because the user sets it by opening a finding.
  */
 function patchElement(element, desired) {
-  for (const name of element.getAttributeNames()) if (!desired.hasAttribute(name)) element.removeAttribute(name);
+  for (const name of element.getAttributeNames()) {
+    if (name !== 'open' && !desired.hasAttribute(name)) element.removeAttribute(name);
+  }
   for (const name of desired.getAttributeNames()) {
     if (element.getAttribute(name) !== desired.getAttribute(name))
       element.setAttribute(name, desired.getAttribute(name));

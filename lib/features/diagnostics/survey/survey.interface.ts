@@ -18,6 +18,8 @@ export interface Finding {
   readonly severity: Severity;
   /** When the problem began, or else when it was first seen. */
   readonly since: number;
+  /** The problem in a few words, which the page shows in one line. Backticks are used as in `sentence`. */
+  readonly title: string;
   /** The description of the problem. Keys, methods and jobs are in backticks, and no other backticks occur. */
   readonly sentence: string;
   /** What the operator can do about the problem. Backticks are used as in `sentence`. */

@@ -9,17 +9,19 @@ import type { Problem } from './rule.interface.js';
 export function detectUnavailableBackend({ backend, backendError, probeError }: Snapshot): readonly Problem[] {
   const problem = { severity: 'critical', subject: backend } as const;
   if (backendError !== undefined) {
-    const sentence = `${capitalize(backend)} does not answer: ${formatReason(backendError)}`;
+    const title = `${capitalize(backend)} does not answer`;
+    const sentence = `${title}: ${formatReason(backendError)}`;
     const remedy =
       'Until it answers, no lock is granted, and those that are held end with their leases. Check its server.';
-    return [{ ...problem, kind: 'backend-down', sentence, remedy }];
+    return [{ ...problem, kind: 'backend-down', title, sentence, remedy }];
   }
   if (probeError === undefined) return [];
-  const sentence = `${capitalize(backend)} answers reads, but a test lock has failed: ${formatReason(probeError)}`;
+  const title = `${capitalize(backend)} answers reads, but a test lock has failed`;
+  const sentence = `${title}: ${formatReason(probeError)}`;
   const remedy =
     'The calls of the application fail in the same way. Check whether the server is full, or is read-only after a ' +
     'failover.';
-  return [{ ...problem, kind: 'backend-refuses-locks', sentence, remedy }];
+  return [{ ...problem, kind: 'backend-refuses-locks', title, sentence, remedy }];
 }
 
 export function detectDataLoss({ backend, now, operations }: Snapshot): readonly Problem[] {
@@ -28,13 +30,14 @@ export function detectDataLoss({ backend, now, operations }: Snapshot): readonly
   const examples = operations.flatMap((operation) => operation.examples).filter(({ reason }) => reason === 'forgotten');
   const [example] = examples;
   const exampleText = example === undefined ? '' : `, such as that on ${formatAsCode(example.key)}`;
-  const sentence = `${capitalize(backend)} has forgotten locks that were held${exampleText}.`;
+  const title = `${capitalize(backend)} has forgotten locks that were held`;
+  const sentence = `${title}${exampleText}.`;
   const remedy =
     'It has restarted without its data, or deleted keys because its memory was full. Two callers may have worked ' +
     'at the same time, so check what they wrote. Let it save its data, and never evict keys.';
   const agoMs = Math.min(...losses.map((loss) => loss.agoMs));
   const since = now - examples.reduce((longestMs, { firstAgoMs }) => Math.max(longestMs, firstAgoMs), agoMs);
-  return [{ kind: 'data-loss', severity: 'critical', subject: backend, since, agoMs, sentence, remedy }];
+  return [{ kind: 'data-loss', severity: 'critical', subject: backend, since, agoMs, title, sentence, remedy }];
 }
 
 /** Finds the slowest process. If its calls fail, that is a finding of its own. */
@@ -44,7 +47,8 @@ export function detectSlowBackend({ backend, processes }: Snapshot): readonly Pr
   const [slowest] = peers.toSorted((a, b) => (b.latencyMs ?? 0) - (a.latencyMs ?? 0));
   if (slowest?.latencyMs === undefined || slowest.latencyMs < SLOW_BACKEND_MS) return [];
   const name = formatProcessName(slowest.process, processes);
+  const title = `${capitalize(backend)} answers slowly`;
   const sentence = `${capitalize(backend)} answers ${name} in ${formatDuration(slowest.latencyMs)}.`;
   const remedy = 'Each lock takes as long, and locks are lost if it gets slower. Check the server and the network.';
-  return [{ kind: 'slow-backend', severity: 'notice', subject: backend, sentence, remedy }];
+  return [{ kind: 'slow-backend', severity: 'notice', subject: backend, title, sentence, remedy }];
 }

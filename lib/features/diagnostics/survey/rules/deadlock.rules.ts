@@ -5,6 +5,8 @@ import { isLivePeer } from '../report-queries.js';
 import type { Snapshot } from '../snapshot.interface.js';
 import type { Problem } from './rule.interface.js';
 
+const MAX_TITLE_KEYS = 2;
+
 /** A caller that waits for a key while it holds other keys. */
 interface BlockedCaller extends WaitingCaller {
   readonly process: ProcessInfo;
@@ -37,12 +39,14 @@ export function detectDeadlocks({ now, processes }: Snapshot): readonly Problem[
     const keys = cycle.map(({ key }) => key);
     const quotedKeys = keys.toSorted().map((key) => `'${key}'`);
     const exampleCall = formatAsCode(`run([${quotedKeys.join(', ')}], …)`);
+    const keysText = keys.length > MAX_TITLE_KEYS ? `${keys.length} keys` : keys.map(formatAsCode).join(' and ');
+    const title = `Deadlock on ${keysText}`;
     const sentence = `Deadlock: ${descriptions.join(', ')}.`;
     const remedy =
       'None of them can go on until the `waitMs` of one is over. Free one of the keys to end it now. To prevent it, ' +
       `lock all keys in one call, such as ${exampleCall}, or always in the same order.`;
     const since = now - Math.min(...cycle.map(({ startedAgoMs }) => startedAgoMs));
-    return { kind: 'deadlock', severity: 'critical', since, sentence, remedy, keys, isHanging: true };
+    return { kind: 'deadlock', severity: 'critical', since, title, sentence, remedy, keys, isHanging: true };
   });
 }
 

@@ -22,6 +22,12 @@ const MAX_RUN_AGE_MS = 12 * 86_400_000;
 const LONG_RUN_MS = 3_600_000;
 /** A run may hang only if it lasts this many times as long as each completed run that is known. */
 const LONG_RUN_FACTOR = 2;
+/** What the title of a finding says about a run with this outcome. */
+const OUTCOME_TEXTS = new Map([
+  ['failed', 'has failed'],
+  ['crashed', 'has crashed with its replica'],
+  ['missed', 'ran on no replica'],
+]);
 
 /** Finds runs that make their job skip its ticks. That is what the job asked for, unless the run may hang. */
 export function detectRepeatedSkips({ jobs, now, processes, queues, skips }: Snapshot): readonly Problem[] {
@@ -30,10 +36,18 @@ export function detectRepeatedSkips({ jobs, now, processes, queues, skips }: Sna
     const locationText = processInfo === undefined ? '' : ` at ${formatProcessName(processInfo, processes)}`;
     const countText = count === 1 ? 'once' : `${count} times`;
     const reason = `${startText} is still going on${locationText}`;
-    const sentence = `${formatAsCode(job)} was skipped ${countText}, because ${reason}.`;
+    const title = `${formatAsCode(job)} was skipped ${countText}`;
+    const sentence = `${title}, because ${reason}.`;
     const usualMs = getUsualRunMs(jobs.find((each) => each.job === job)?.runs ?? []);
     const mayHang = now - since >= Math.max(BLOCKING_WARNING_MS, LONG_RUN_FACTOR * usualMs);
-    const problem = { kind: 'repeated-skips', severity: mayHang ? 'warning' : 'notice', job, since, sentence } as const;
+    const problem = {
+      kind: 'repeated-skips',
+      severity: mayHang ? 'warning' : 'notice',
+      job,
+      since,
+      title,
+      sentence,
+    } as const;
     if (!mayHang) return { ...problem, keys: [key], remedy: 'If its runs take this long, nothing needs to be done.' };
     const holdsKey = queues.some(
       (queue) => queue.key === key && queue.claim !== undefined && queue.claim === blockingRunId,
@@ -62,9 +76,10 @@ export function detectUnsuccessfulRuns({ jobs, now, processes }: Snapshot): read
       replica: run.process && formatProcessName(run.process, processes),
       gap: run.gap && { firstTick: formatTickTime(run.gap.firstTick), count: run.gap.count },
     });
+    const title = `A run of ${formatAsCode(job)} ${OUTCOME_TEXTS.get(outcome) ?? 'has an unknown outcome'}`;
     const sentence = lastError?.id === run.id ? `${message} ${escapeText(lastError.text)}` : message;
     const since = run.gap?.firstTick ?? run.startedAt;
-    return { kind: `${outcome}-run`, ...rateRun(jobSnapshot, run, now), job, since, sentence, remedy };
+    return { kind: `${outcome}-run`, ...rateRun(jobSnapshot, run, now), job, since, title, sentence, remedy };
   });
 }
 
@@ -109,9 +124,10 @@ export function detectSharedJobs({ jobs, now }: Snapshot): readonly Problem[] {
     const applications = [...new Set(applicationSequence)].toSorted();
     if (applications.length === applicationSequence.length) return [];
     const names = escapeText(applications.join(' and '));
+    const title = `Several applications share the ticks of ${formatAsCode(job)}`;
     const sentence = `The applications ${names} share the ticks of ${formatAsCode(job)}.`;
     const remedy = `Each tick runs in only one of them. ${SHARED_NAME_REMEDY}`;
-    return { kind: 'shared-job', severity: 'warning', job, sentence, remedy };
+    return { kind: 'shared-job', severity: 'warning', job, title, sentence, remedy };
   });
 }
 
@@ -121,6 +137,7 @@ export function detectOverdueJobs({ jobs, now }: Snapshot): readonly Problem[] {
     const { job, nextTick } = jobSnapshot;
     if (nextTick === undefined || !isOverdue(jobSnapshot, now)) return [];
     const delay = formatDuration(now - nextTick);
+    const title = `${formatAsCode(job)} is overdue by ${delay}`;
     const sentence = `${formatAsCode(job)} of ${formatTickTime(nextTick - (nextTick % 1_000))} is overdue by ${delay}.`;
     const cause =
       parseIntervalMs(jobSnapshot.schedule) === undefined
@@ -128,7 +145,7 @@ export function detectOverdueJobs({ jobs, now }: Snapshot): readonly Problem[] {
         : 'No replica with this job has been up for a whole interval, whose timer restarts with each process. ' +
           'Check that one is running, and use `@Cron` if replicas restart that often.';
     const remedy = `${cause} If the job was removed from the code, run \`nestjs-locked remove-job\` with its key.`;
-    return { kind: 'overdue-job', severity: 'warning', job, since: nextTick, sentence, remedy };
+    return { kind: 'overdue-job', severity: 'warning', job, since: nextTick, title, sentence, remedy };
   });
 }
 
@@ -146,13 +163,14 @@ export function detectLongRuns({ jobs, processes, skips }: Snapshot): readonly P
     if (skips.some((skip) => skip.job === job)) return [];
     const locationText = processInfo === undefined ? '' : ` on ${formatProcessName(processInfo, processes)}`;
     const usualText = usualMs === 0 ? '' : ` Its last runs took at most ${formatDuration(usualMs)}.`;
+    const title = `${formatAsCode(job)} has been running for ${formatDuration(ranMs)}`;
     const sentence =
       `${formatAsCode(job)} of ${formatTickTime(tick)} has been running${locationText} ` +
       `for ${formatDuration(ranMs)}.${usualText}`;
     const remedy =
       'If it hangs, restart its replica, and look for what it waited for, such as a request without a timeout. If it ' +
       'is only slow, this warning ends with the run.';
-    return { kind: 'long-run', severity: 'warning', job, since: startedAt, sentence, remedy };
+    return { kind: 'long-run', severity: 'warning', job, since: startedAt, title, sentence, remedy };
   });
 }
 
@@ -161,7 +179,8 @@ export function detectScheduleConflicts({ jobs, now }: Snapshot): readonly Probl
   return jobs.flatMap(({ conflict, job }) => {
     if (conflict === undefined || now >= conflict.until) return [];
     const [sentence, remedy] = describeScheduleConflict(escapeText(job), conflict.schedules.map(escapeText));
-    return { kind: 'schedule-conflict', severity: 'warning', job, sentence, remedy };
+    const title = `${formatAsCode(job)} runs with two schedules`;
+    return { kind: 'schedule-conflict', severity: 'warning', job, title, sentence, remedy };
   });
 }
 
@@ -171,6 +190,7 @@ export function detectFutureCursors({ jobs, now }: Snapshot): readonly Problem[]
     const { cursor, job, nextTick = cursor, schedule } = jobSnapshot;
     if (schedule === null || !isCursorInFuture(jobSnapshot, now)) return [];
     const [sentence, remedy] = describeFutureCursor(escapeText(job), formatTickTime(nextTick));
-    return { kind: 'future-cursor', severity: 'warning', job, sentence, remedy };
+    const title = `${formatAsCode(job)} does not run, because a clock was ahead`;
+    return { kind: 'future-cursor', severity: 'warning', job, title, sentence, remedy };
   });
 }

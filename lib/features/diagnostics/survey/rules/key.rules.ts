@@ -140,6 +140,7 @@ function describeLongHold({ now, processes }: Snapshot, hold: BlockingHold, othe
     kind: 'long-hold',
     severity: mayHang ? 'warning' : 'notice',
     ...facts,
+    title: `${formatCaller(getOperation(hold), undefined, processes)} has held ${key} for ${duration}`,
     sentence: sentence + lossText + othersText,
     remedy,
   };

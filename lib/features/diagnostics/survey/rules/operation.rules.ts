@@ -51,6 +51,7 @@ export function detectFailingOperations(snapshot: Snapshot): readonly Problem[] 
       severity,
       operation: operation.name,
       since: snapshot.now - Math.max(agoMs, bucketAgoMs, ...examples.map(({ firstAgoMs }) => firstAgoMs)),
+      title: `${describeCalls(operation, operation.totals[outcome])} ${VERBS[outcome]}`,
       sentence: `${describeShare(operation)}${describeKeys(keys)} ${describeLatest(snapshot, failure)}`,
       remedy: remedies.join(' '),
       keys,
@@ -85,12 +86,18 @@ function getSeverity({ agoMs, outcome }: Failure): Severity {
   return agoMs < (outcome === 'lost' ? EVENT_ALARM_MS : FAILED_CALLS_WARNING_MS) ? 'warning' : 'notice';
 }
 
-function describeShare({ name, totals }: OperationSummary): string {
+/** Returns a text such as "3 of 80 calls of `Orders.pay`". */
+function describeCalls({ name, totals }: OperationSummary, count: number): string {
+  const calls = formatCount(sum(Object.values(totals)), 'call');
+  return `${count.toLocaleString('en')} of ${calls} ${GROUP_NAMES.get(name) ?? `of ${formatAsCode(name)}`}`;
+}
+
+function describeShare(operation: OperationSummary): string {
+  const { totals } = operation;
   const callCount = sum(Object.values(totals));
   const outcomes = FAILURE_OUTCOMES.filter((outcome) => totals[outcome] > 0);
   const failureCount = sum(outcomes.map((outcome) => totals[outcome]));
-  const calls = `${formatCount(callCount, 'call')} ${GROUP_NAMES.get(name) ?? `of ${formatAsCode(name)}`}`;
-  const share = `${failureCount.toLocaleString('en')} of ${calls} (${formatShare(failureCount / callCount)})`;
+  const share = `${describeCalls(operation, failureCount)} (${formatShare(failureCount / callCount)})`;
   const [only] = outcomes.length === 1 ? outcomes : [];
   if (only !== undefined) return `${share} ${VERBS[only]} in the last five minutes.`;
   const describe = (outcome: FailureOutcome): string => `${totals[outcome].toLocaleString('en')} ${VERBS[outcome]}`;

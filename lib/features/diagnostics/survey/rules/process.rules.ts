@@ -49,22 +49,30 @@ export function detectSilentProcesses({
       .map(({ key }) => key);
     const [firstKey] = keys;
     if (firstKey === undefined) {
+      const title = wasReplaced ? `${name} ended without a shutdown` : `${name} is silent`;
       const sentence = wasReplaced
         ? `${name} ended without a shutdown ${formatDuration(ageMs)} ago, and has been restarted.`
         : `${silenceText}, although it was using locks.`;
       const remedy =
         'It was killed, is paused, or cannot reach the backend, in which case all its locked calls fail. Check its ' +
         'log, and what its callers have left half done. If a deploy has stopped it, call `enableShutdownHooks()`.';
-      if (wasBusy(report)) return { ...problem, severity: 'warning', agoMs: ageMs, sentence, remedy };
+      if (wasBusy(report)) return { ...problem, severity: 'warning', agoMs: ageMs, title, sentence, remedy };
       const idleRemedy = 'That is normal for a script that has ended, or for a serverless instance between requests.';
-      return { ...problem, severity: 'notice', sentence: `${silenceText}. It held no lock.`, remedy: idleRemedy };
+      return {
+        ...problem,
+        severity: 'notice',
+        title,
+        sentence: `${silenceText}. It held no lock.`,
+        remedy: idleRemedy,
+      };
     }
+    const title = `${name} is silent, and holds ${formatCount(keys.length, 'key')}`;
     const otherKeysText = keys.length > 1 ? ` and ${formatCount(keys.length - 1, 'other key')}` : '';
     const sentence = `${silenceText}, and holds ${formatAsCode(firstKey)}${otherKeysText}.`;
     const remedy =
       'It is paused, it has died, or its event loop is blocked. Its keys become free when their leases end, ' +
       'and a process that runs again is told of the loss. Restart it if it does not come back.';
-    return { ...problem, severity: 'critical', sentence, remedy, keys };
+    return { ...problem, severity: 'critical', title, sentence, remedy, keys };
   });
 }
 
@@ -82,8 +90,10 @@ export function detectPauses({ processes }: Snapshot): readonly Problem[] {
     const { count: times, lastAgoMs = 0, longestMs } = pauses;
     const frequencyText = times === 1 ? '' : `, ${times === 2 ? 'twice' : `${times} times`} in five minutes`;
     const name = formatProcessName(processInfo, processes);
-    const sentence = `${name} did not run for ${formatDuration(longestMs)}${frequencyText}.`;
-    return { kind: 'pause', severity: 'notice', subject: id, agoMs: ageMs + lastAgoMs, sentence, remedy: PAUSE_REMEDY };
+    const title = `${name} did not run for ${formatDuration(longestMs)}`;
+    const sentence = `${title}${frequencyText}.`;
+    const agoMs = ageMs + lastAgoMs;
+    return { kind: 'pause', severity: 'notice', subject: id, agoMs, title, sentence, remedy: PAUSE_REMEDY };
   });
 }
 
@@ -111,6 +121,7 @@ export function detectFailedLeaders({ processes }: Snapshot): readonly Problem[]
       severity: hasRecovered ? 'notice' : 'warning',
       subject: key,
       agoMs,
+      title: `A leader of ${formatAsCode(key)} has failed`,
       sentence,
       remedy,
     };
@@ -134,11 +145,12 @@ export function detectNamespaceMismatch({ processes, self }: Snapshot): readonly
     if (application === undefined || !peers.some((peer) => peer.application === application)) return [];
     const name = formatProcessName(processInfo, processes);
     const location = escapeText(namespace);
+    const title = `${name} keeps its locks elsewhere`;
     const sentence = `${name} runs ${escapeText(application)}, too, but keeps its locks elsewhere (${location}).`;
     const remedy =
       'So it does not exclude the others: both may work on the same thing at once. Give all replicas the same ' +
       'settings, or another application or environment a name of its own with the option `application`.';
-    return { kind: 'other-namespace', severity: 'critical', subject: id, sentence, remedy };
+    return { kind: 'other-namespace', severity: 'critical', subject: id, title, sentence, remedy };
   });
 }
 
@@ -156,7 +168,8 @@ export function detectVersionMismatch({ processes }: Snapshot): readonly Problem
   const versions = [...byVersion.values()].map(
     ({ process: processInfo, version }) => `${escapeText(version)} on ${formatProcessName(processInfo, processes)}`,
   );
-  const sentence = `Several versions of nestjs-locked share these locks: ${versions.join(', ')}.`;
+  const title = 'Several versions of nestjs-locked share these locks';
+  const sentence = `${title}: ${versions.join(', ')}.`;
   const remedy = 'They may not understand each other. Finish the deployment, or give one application another prefix.';
-  return [{ kind: 'mixed-versions', severity: 'warning', sentence, remedy }];
+  return [{ kind: 'mixed-versions', severity: 'warning', title, sentence, remedy }];
 }

@@ -4,7 +4,7 @@ import type { Finding } from '../survey.interface.js';
 /** What a rule has found. `diagnose` completes it to a finding. */
 export interface Problem
   extends
-    Pick<Finding, 'kind' | 'severity' | 'sentence' | 'remedy' | 'job' | 'operation'>,
+    Pick<Finding, 'kind' | 'severity' | 'title' | 'sentence' | 'remedy' | 'job' | 'operation'>,
     Partial<Pick<Finding, 'keys' | 'isHanging'>> {
   /** What tells the problem from others of its kind. The default is the job, or else the keys. */
   readonly subject?: string;

@@ -263,7 +263,11 @@ describe('the diagnosis', () => {
   it.each(incidents)('names %s, and says what to do', (_name, now, sentences) => {
     const findings = diagnose({ ...calm, ...now });
     expect(findings.map(({ sentence }) => sentence)).toEqual(sentences.map((part) => expect.stringContaining(part)));
-    for (const { remedy } of findings) expect(remedy).toMatch(/^[A-Z].{30,}\.$/);
+    for (const { remedy, title } of findings) {
+      expect(remedy).toMatch(/^[A-Z].{30,}\.$/);
+      // The page shortens only the code in a title, so the other words must fit into its line.
+      expect(title.replaceAll(/`.*?`/g, '')).toMatch(/^.{10,70}$/);
+    }
   });
 
   it('cuts a long key after a word, and puts no period after a message that was cut', () => {
