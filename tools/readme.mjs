@@ -1,5 +1,5 @@
 // Checks that each code block of the documentation is a copy of a whole file that CI compiles and runs. The line above
-// the block names the file: `<!-- from docs/snippets/locking/orders.service.ts -->`. The first line of the block is a
+// the block names the file: `<!-- from docs/snippets/guide/wallets.service.ts -->`. The first line of the block is a
 // comment with the name of the file.
 //
 //   node tools/readme.mjs [--write] [file]

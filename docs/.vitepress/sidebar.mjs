@@ -18,7 +18,8 @@ const CONTRIBUTING = `
 export function readSidebar() {
   const text = readFileSync(join(import.meta.dirname, '../README.md'), 'utf8') + CONTRIBUTING;
   const [, ...groups] = text.split('\n## ');
-  return groups.map((group) => ({
+  const lists = groups.filter((group) => group.includes('\n- ['));
+  return lists.map((group) => ({
     text: group.split('\n')[0],
     items: Array.from(group.matchAll(/^- \[(.+?)\]\((.+?)\)/gm), ([, title, link]) => ({
       text: title,

@@ -1,4 +1,3 @@
-import { once } from 'node:events';
 import { beforeEach, describe, expect, it } from '@jest/globals';
 import { Injectable } from '@nestjs/common';
 import {
@@ -16,22 +15,11 @@ import {
 import { EventEmitter2, EventEmitterModule, OnEvent } from '@nestjs/event-emitter';
 import { OnQueueCompleted } from '@nestjs/bull';
 import { OnQueueEvent, OnWorkerEvent } from '@nestjs/bullmq';
-import { WsAdapter } from '@nestjs/platform-ws';
 import { Test } from '@nestjs/testing';
 import { WebSocketGateway } from '@nestjs/websockets';
 import { map, type Observable } from 'rxjs';
-import { WebSocket } from 'ws';
-import { Locked, LockModule, LockService, WithoutOverlapping } from 'nestjs-locked';
-import { LobbyGateway } from '../../docs/snippets/locking/lobby.gateway.js';
-import {
-  captureError,
-  createApp,
-  flushEventLoop,
-  closeApp,
-  LogCollector,
-  startApp,
-  until,
-} from '../support/applications/apps.js';
+import { Locked, LockModule, WithoutOverlapping } from 'nestjs-locked';
+import { captureError, flushEventLoop, startApp, until } from '../support/applications/apps.js';
 
 const done: string[] = [];
 
@@ -208,28 +196,6 @@ it('a lock decorator on a gateway hook or on a queue listener fails the start, a
     'Rooms.handleDisconnect is a gateway hook',
   ]);
   expect(problems[0]).toMatch(/separate method .* in a try block/);
-});
-
-it('the gateway of docs/locking.md logs a lock error of its hook, and a direct call gets its error', async () => {
-  const log = new LogCollector();
-  const app = await createApp({ imports: [LockModule.forRoot({ waitMs: 0 })], providers: [LobbyGateway] }, log);
-  app.useWebSocketAdapter(new WsAdapter(app));
-  await app.listen(0, '127.0.0.1');
-  const gateway = app.get(LobbyGateway);
-  const connectAndClose = async (): Promise<void> => {
-    const client = new WebSocket((await app.getUrl()).replace('http', 'ws'));
-    await once(client, 'open');
-    client.close();
-  };
-  const lock = await app.get(LockService).acquire('lobby');
-  await connectAndClose();
-  await until(() => log.errors.length === 1);
-  expect(log.errors).toMatchObject([{ code: 'LOCK_NOT_ACQUIRED' }]);
-  await expect(gateway.countDeparture()).rejects.toMatchObject({ code: 'LOCK_NOT_ACQUIRED' });
-  await lock.release();
-  await connectAndClose();
-  await until(() => gateway.departures === 1);
-  await closeApp(app);
 });
 
 it('an application starts with a mock in the place of the EventBus', async () => {

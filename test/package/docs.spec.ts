@@ -8,6 +8,7 @@ import { resolveManagerOptions } from '../../lib/core/api/options.js';
 import * as core from '../../lib/core/index.js';
 import { wrapBackendError } from '../../lib/errors/lock-backend.error.js';
 import { LOSS_DESCRIPTIONS, type LossReason, describeLeaseExpiry } from '../../lib/errors/lock-lost.error.js';
+import { withDocsLink } from '../../lib/errors/messages.js';
 import { findAnchors, readSourceFiles, readPackageJson, ROOT } from '../support/repository/source.js';
 
 const names = readdirSync(join(ROOT, 'docs'), { recursive: true, encoding: 'utf8' });
@@ -35,6 +36,29 @@ describe('the links of', () => {
       }
     },
   );
+});
+
+/** Returns the links of a text that name a page of the installed package, and lead nowhere. */
+function findBrokenPackageLinks(text: string): string[] {
+  return Array.from(text.matchAll(/(nestjs-locked\/)?(docs\/[\w/-]+\.md)(?:#([\w-]+))?/g))
+    .filter(([, packageName, page, heading]) => {
+      if (packageName === undefined || !pages.includes(page!)) return true;
+      return heading !== undefined && !headingsOf(join(ROOT, page!)).includes(heading);
+    })
+    .map(([link]) => link);
+}
+
+it('each link in a message names the package, a page and a heading that exist', () => {
+  const code = [...readSourceFiles('lib').values()].join('\n').replaceAll(/\/\*.*?\*\/|^ *\/\/.*?$/gms, '');
+  const sections = code.matchAll(/withDocsLink\((?:(?!\);\n).)*, *\s*'([\w-]+)',?\s*\)/gs);
+  const links = Array.from(sections, ([, section]) => withDocsLink('', section!));
+  expect(links).toEqual(expect.arrayContaining([withDocsLink('', 'two-copies'), withDocsLink('', 'closed')]));
+  expect(findBrokenPackageLinks([code, ...links].join('\n'))).toEqual([]);
+});
+
+it.each(samplePages)('the links of %s work in a copy of the sample', (page) => {
+  expect(read(page)).not.toContain('](../');
+  expect(findBrokenPackageLinks(read(page))).toEqual([]);
 });
 
 it('each snippet is shown by a page, named by a test, or imported by such a snippet', () => {
@@ -74,6 +98,11 @@ describe('docs/README.md', () => {
     expect(listed.length).toBeGreaterThan(15);
     for (const page of listed) expect(list).toContain(`](${page.replace('docs/', '')})`);
   });
+});
+
+it('only README shows the module for Redis', () => {
+  const showsModule = (page: string): boolean => /LockModule\.forRootAsync\([^`]*new RedisBackend\(/.test(read(page));
+  expect(['README.md', ...pages].filter(showsModule)).toEqual(['README.md']);
 });
 
 describe('docs/backends/postgres.md', () => {

@@ -20,7 +20,8 @@ const PERMANENT_ERRORS: NonRetryableErrors = {
     [/^ER_(DBACCESS_DENIED|BAD_DB|NO_DB)/, 'the database does not exist, or the user may not use it'],
     [
       /^ER_TABLEACCESS/,
-      'permission denied. Create the table in a migration, and grant the privileges listed in docs/backends/mysql.md',
+      'permission denied. Create the table in a migration, and grant the privileges listed in ' +
+        'nestjs-locked/docs/backends/mysql.md#permissions',
     ],
     [
       /^(PUBLIC_KEY|MYSQL_CLEAR|AUTH_SWITCH)/,

@@ -33,7 +33,8 @@ const PERMANENT_ERRORS: NonRetryableErrors = {
     [/^42P01/, 'the table does not exist. Set createTable: true, or run postgresTableSql() in a migration'],
     [
       /^42501/,
-      'permission denied. Create the table in a migration, and grant the privileges listed in docs/backends/postgres.md',
+      'permission denied. Create the table in a migration, and grant the privileges listed in ' +
+        'nestjs-locked/docs/backends/postgres.md#permissions',
     ],
     [/^(42|0A000)/, 'the table was not made for locks. Set another name with the option table'],
     [TLS_ERROR_PATTERN, 'no TLS connection. Check the certificates, and the ssl setting in the URL or the options'],

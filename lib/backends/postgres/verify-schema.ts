@@ -48,7 +48,8 @@ export async function verifySchema(pool: PostgresPool, names: ObjectNames): Prom
   if (inspection.may_initialize !== 'true') {
     throw new LockConfigError(
       `postgres: the sequence ${sequence} is new or was restarted, so it would repeat old fencing tokens. ` +
-        'Run postgresTableSql() in a migration, or grant the privileges listed in docs/backends/postgres.md',
+        'Run postgresTableSql() in a migration, or grant the privileges listed in ' +
+        'nestjs-locked/docs/backends/postgres.md#permissions',
     );
   }
   await pool.run({ text: buildInitializeSequenceSql(names), values: [] });

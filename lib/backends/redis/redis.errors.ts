@@ -8,7 +8,7 @@ const UNSUPPORTED_COMMAND =
 const PERMISSION_DENIED = /NOPERM|The user executing the script|ACL failure in script/i;
 /** Dragonfly refuses a key that a script does not get in KEYS, such as the marker of an evicted claim. */
 const UNDECLARED_KEY = /script tried accessing undeclared key/i;
-const PERMISSIONS_LINK = 'See "ACL permissions" in docs/backends/redis.md';
+const PERMISSIONS_LINK = 'See nestjs-locked/docs/backends/redis.md#acl-permissions';
 
 /**
  * Patterns of configuration errors, which a retry cannot fix, each with advice for the user. The patterns match

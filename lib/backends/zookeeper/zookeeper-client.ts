@@ -295,7 +295,7 @@ export class ZooKeeperClient {
         : 'Its nodes may belong to another user or password. Restore the earlier auth, or stop all replicas and set a new root';
     const advice = {
       [UNIMPLEMENTED]: 'has no container nodes. Use version 3.5.3 or newer.',
-      [NO_AUTH]: `does not permit access below ${this.settings.root}. ${accessAdvice}. See "Permissions" in docs/backends/zookeeper.md.`,
+      [NO_AUTH]: `does not permit access below ${this.settings.root}. ${accessAdvice}. See nestjs-locked/docs/backends/zookeeper.md#permissions.`,
       [AUTH_FAILED]: authAdvice,
       [AUTH_FAILED_STATE]: authAdvice,
       [LOCAL_SESSION]: 'creates no ephemeral nodes for local sessions. Set localSessionsUpgradingEnabled=true there.',

@@ -270,7 +270,7 @@ export class ZooKeeperSession {
         throw new LockConfigError(
           `ZooKeeperBackend: auth is set, but ${root} is open to clients without a login (${open.scheme}:${open.id}). ` +
             'Stop all replicas that have no auth. Then restrict its ACL, or start all replicas with a new root. ' +
-            'See "Permissions" in docs/backends/zookeeper.md.',
+            'See nestjs-locked/docs/backends/zookeeper.md#permissions.',
         );
       }
     }

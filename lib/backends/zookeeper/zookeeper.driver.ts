@@ -56,8 +56,8 @@ export type DriverHandleFactory = () => Promise<DriverHandle>;
 
 const BUILD_ADVICE =
   'Add "postinstall": "nestjs-locked-build-zookeeper" to the scripts in package.json, add "allowScripts": ' +
-  '{ "zookeeper": false } beside them, and run npm run postinstall. For pnpm, see "Installation" in ' +
-  'nestjs-locked/docs/backends/zookeeper.md.';
+  '{ "zookeeper": false } beside them, and run npm run postinstall. For pnpm, see ' +
+  'nestjs-locked/docs/backends/zookeeper.md#installation.';
 
 type DriverClass = new () => DriverHandle;
 

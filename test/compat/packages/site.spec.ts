@@ -156,7 +156,9 @@ describe('the site of the documentation', () => {
     for (const [words, path] of [
       ['double booking', '/recipes/book-a-room.html'],
       ['run cron once', '/task-scheduling.html'],
-      ['deadlock', '/locking.html'],
+      ['deadlock', '/guide.html'],
+      ['webhook', '/recipes/webhooks.html'],
+      ['lambda', '/faq.html'],
       ['idempotency', '/recipes/charge-once.html'],
       ['mongodb', '/backends/mongodb.html'],
       ['cache', '/recipes/single-flight.html'],

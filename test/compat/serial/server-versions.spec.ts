@@ -23,8 +23,6 @@ import { startRedisServer } from '../../support/servers/redis-server.js';
 import { ETCD_RESERVATION_DELAY_MS } from '../../support/suites/etcd-conformance.js';
 import { readMinimalPermissions } from '../../support/suites/redis-conformance.js';
 
-const COLUMN = process.env['VERSIONS'] === 'by-hand' ? 'by hand' : 'short check';
-
 /** The cases that differ in what they ask of a server. The other cases of locks send the same requests. */
 const SELECTION: FullSelection = {
   only: ['claims', { name: 'a contended counter loses no update, and fencing tokens rise' }],
@@ -53,7 +51,9 @@ const SERVERS = [
   { name: 'MongoDB', start: mongodb },
   { name: 'etcd', start: etcd, maxReservationDelayMs: ETCD_RESERVATION_DELAY_MS },
 ];
-const BUILDS = SERVERS.flatMap((server) => versionsOf(server.name, COLUMN).map((version) => ({ ...server, version })));
+const BUILDS = SERVERS.flatMap((server) =>
+  versionsOf(server.name, 'short check').map((version) => ({ ...server, version })),
+);
 
 describe.each(BUILDS)('$name $version', ({ start, version, ...fixture }) => {
   let server: Running;

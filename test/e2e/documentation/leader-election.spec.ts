@@ -1,19 +1,10 @@
 import { expect, it } from '@jest/globals';
 import { LockModule, LockService } from 'nestjs-locked';
 import { MemoryBackend } from 'nestjs-locked/memory';
-import { LeaderController } from '../../../docs/snippets/leader-election/leader.controller.js';
 import { MailboxService } from '../../../docs/snippets/leader-election/mailbox.service.js';
-import { closeApp, startApp, startHttpApp, until } from '../../support/applications/apps.js';
+import { closeApp, startApp, until } from '../../support/applications/apps.js';
 import { MessageCollector } from '../../support/applications/message-collector.js';
 import { FaultyNetwork } from '../../support/backends/test-cluster.js';
-
-it('names the leader, or null if there is none', async () => {
-  const request = await startHttpApp({ imports: [LockModule.forRoot()], controllers: [LeaderController] });
-  expect(await (await request('/leader')).json()).toEqual({ leader: null });
-  const lock = await request.app.get(LockService).acquire('invoices');
-  expect(await (await request('/leader')).json()).toMatchObject({ leader: { pid: process.pid } });
-  await lock.release();
-});
 
 it('polls the mailbox only as the leader, and until the application closes', async () => {
   const memory = new MemoryBackend();

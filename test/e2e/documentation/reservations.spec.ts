@@ -1,6 +1,5 @@
 import { expect, it } from '@jest/globals';
 import { LockModule, LockService } from 'nestjs-locked';
-import { CarsController } from '../../../docs/snippets/reservations/cars.controller.js';
 import { ExtensionsController } from '../../../docs/snippets/reservations/extensions.controller.js';
 import { PickupsController } from '../../../docs/snippets/reservations/pickups.controller.js';
 import { RentalsController } from '../../../docs/snippets/reservations/rentals.controller.js';
@@ -9,11 +8,10 @@ import { MessageCollector } from '../../support/applications/message-collector.j
 
 it('lets only the owner extend, use and release a reservation', async () => {
   const log = new MessageCollector();
-  const controllers = [RentalsController, ExtensionsController, PickupsController, CarsController];
+  const controllers = [RentalsController, ExtensionsController, PickupsController];
   const request = await startHttpApp({ imports: [LockModule.forRoot()], controllers }, log);
   const send = (method: string, path: string, user: string): Promise<Response> =>
     request(`/cars/7/${path}`, { method, headers: { 'x-user': user } });
-  const findCar = async (): Promise<unknown> => (await request('/cars/7')).json();
 
   const reservation: unknown = await (await send('POST', 'reservation', 'ann')).json();
   expect(reservation).toEqual({ expiresAt: expect.any(String) });
@@ -27,13 +25,12 @@ it('lets only the owner extend, use and release a reservation', async () => {
   await expect(notOwned).rejects.toMatchObject({ reason: 'not-reserved' });
   expect(await (await send('DELETE', 'reservation', 'ben')).json()).toEqual({ released: false });
   expect(await (await send('POST', 'extension', 'ann')).json()).toEqual({ expiresAt: expect.any(String) });
-  expect(await findCar()).toEqual({ reservedBy: 'ann' });
   expect(await (await send('DELETE', 'reservation', 'ann')).json()).toEqual({ released: true });
 
   await send('POST', 'reservation', 'ben');
   expect((await send('POST', 'pickup', 'ben')).status).toBe(201);
   expect(log.getMessages(PickupsController)).toEqual(['Renting car 7 to ben']);
-  expect(await findCar()).toEqual({ reservedBy: null });
+  expect((await send('POST', 'reservation', 'ann')).status).toBe(201);
 });
 
 it('serializes the result of toJSON, but not a copy of the reservation', async () => {

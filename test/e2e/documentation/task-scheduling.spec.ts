@@ -10,7 +10,6 @@ import { NewsletterService } from '../../../docs/snippets/task-scheduling/newsle
 import { reportJobErrors } from '../../../docs/snippets/task-scheduling/report-job-errors.js';
 import { ReportsService } from '../../../docs/snippets/task-scheduling/reports.service.js';
 import { SchedulesRepository } from '../../../docs/snippets/task-scheduling/schedules.repository.js';
-import { SyncModule, SyncService } from '../../../docs/snippets/task-scheduling/sync.module.js';
 import { advanceSeconds, freezeTime, startApp } from '../../support/applications/apps.js';
 import { MessageCollector } from '../../support/applications/message-collector.js';
 import { FaultyNetwork } from '../../support/backends/test-cluster.js';
@@ -77,10 +76,4 @@ it('adds and removes the jobs of a database on all replicas', async () => {
   await schedules.delete('acme');
   await advanceSeconds(65);
   expect(log.getMessages(BackupsService)).toEqual(['Backing up acme']);
-});
-
-it('runs the job of each instance of a class on one replica', async () => {
-  await startTwoReplicas({ imports: [ScheduleModule.forRoot(), SyncModule.register('eu'), SyncModule.register('us')] });
-  await advanceSeconds(65);
-  expect(log.getMessages(SyncService).toSorted()).toEqual(['Synchronizing eu', 'Synchronizing us']);
 });

@@ -50,7 +50,7 @@ it('loses no deposit with fence(), after the migration', async () => {
 it('loses no deposit of two applications, and saves the wallet in the transaction of the fence', async () => {
   const replicas: TestProcess[] = [];
   const start = (): Promise<string> => {
-    const env = { DATABASE_URL: postgres.url, REDIS_URL: redis.url };
+    const env = { DATABASE_URL: postgres.url };
     const replica = new TestProcess(join(import.meta.dirname, 'typeorm-example.process.ts'), [], { env });
     replicas.push(replica);
     return until('the replica listens', () => replica.lines.find((line) => line.startsWith('http')));

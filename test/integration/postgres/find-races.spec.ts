@@ -1,7 +1,7 @@
 import { expect, it } from '@jest/globals';
 import { LockService } from 'nestjs-locked';
 import { TestingBackend } from 'nestjs-locked/testing';
-import { expectNoRace } from '../../../docs/snippets/testing/expect-no-race.js';
+import { expectNoRace } from '../../../docs/snippets/guide/expect-no-race.js';
 import { startPostgres } from '../../support/servers/postgres-server.js';
 import { until } from '../../support/time/until.js';
 

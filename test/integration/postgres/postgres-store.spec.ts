@@ -511,7 +511,7 @@ describe('the table', () => {
     const store = openStore({ table, options: createOptions({ user: role }) });
     await expectAdvice(
       store.write(createWrite('key', A, null, true)),
-      'grant the privileges listed in docs/backends/postgres.md',
+      'grant the privileges listed in nestjs-locked/docs/backends/postgres.md#permissions',
     );
     await server.admin.query(`
       GRANT SELECT, INSERT, UPDATE, DELETE ON ${table} TO "${role}";

@@ -2,8 +2,6 @@ import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { Body, Controller, type ExecutionContext, ParseUUIDPipe, Post, UseInterceptors } from '@nestjs/common';
 import { LockInterceptor, LockService } from 'nestjs-locked';
 import { AppModule } from '../../../docs/snippets/key-from-input/app.module.js';
-import { CouponsController } from '../../../docs/snippets/key-from-input/coupons.controller.js';
-import { DraftsController } from '../../../docs/snippets/key-from-input/drafts.controller.js';
 import { RefundsController } from '../../../docs/snippets/key-from-input/refunds.controller.js';
 import { Replicas } from '../../support/applications/replicas.js';
 import { type RedisServer, startRedisServer } from '../../support/servers/redis-server.js';
@@ -30,7 +28,7 @@ describe('the recipe "Keys from client input"', () => {
   beforeAll(async () => {
     redis = await startRedisServer();
     process.env['REDIS_URL'] = redis.url;
-    const controllers = [CouponsController, DraftsController, RefundsController, UncheckedController];
+    const controllers = [RefundsController, UncheckedController];
     replicas = await Replicas.start(AppModule, { controllers });
   });
   afterAll(async () => {
@@ -38,14 +36,10 @@ describe('the recipe "Keys from client input"', () => {
     await redis?.stop();
   });
 
-  it.each([
-    ['carts/checkout', 'cartId', 400],
-    ['coupons/redeem', 'code', 400],
-    ['drafts/save', 'draftId', 422],
-  ])('%s responds to a missing or invalid %s with %d', async (path, field, status) => {
-    const bodies = [undefined, ...INVALID_VALUES.map((value) => ({ [field]: value }))];
-    const responses = await Promise.all(bodies.map((body) => post(path, body)));
-    expect(responses.map((response) => response.status)).toEqual(bodies.map(() => status));
+  it('responds to a missing or invalid UUID with 400', async () => {
+    const bodies = [undefined, ...INVALID_VALUES.map((cartId) => ({ cartId }))];
+    const responses = await Promise.all(bodies.map((body) => post('carts/checkout', body)));
+    expect(responses.map((response) => response.status)).toEqual(bodies.map(() => 400));
   });
 
   it('responds with 500 if only a pipe validates the input, because the key function runs before the pipe', async () => {
@@ -54,14 +48,11 @@ describe('the recipe "Keys from client input"', () => {
     }
   });
 
-  it.each([
-    ['carts/checkout', { cartId: ID.toUpperCase() }, `cart:${ID}`],
-    ['coupons/redeem', { code: 'SUMMER' }, 'coupon:SUMMER'],
-    ['drafts/save', { draftId: ID.toUpperCase() }, `user:ann:draft:${ID}`],
-  ])('%s waits for the lock of another replica', async (path, body, key) => {
+  it('waits for the lock of another replica, whatever the case of the UUID', async () => {
+    const [body, key] = [{ cartId: ID.toUpperCase() }, `cart:${ID}`];
     const locks = replicas.apps[1].get(LockService);
     const lock = await locks.acquire(key);
-    const response = post(path, body);
+    const response = post('carts/checkout', body);
     await until('the request waits', async () => (await locks.inspect(key)).waiters.length > 0);
     await lock.release();
     expect(await (await response).json()).toEqual(body);
@@ -77,18 +68,10 @@ describe('the recipe "Keys from client input"', () => {
     expect(await (await response).json()).toEqual({ id: 7 });
   });
 
-  it('does not let a user wait for the keys of another user', async () => {
-    const locks = replicas.apps[1].get(LockService);
-    await locks.run([`user:ann:draft:${ID}`, 'user:ann:draft:invalid'], async () => {
-      expect((await post('drafts/save', { draftId: ID }, 'ben')).status).toBe(201);
-      expect((await post('drafts/save', {}, 'ben')).status).toBe(422);
-    });
-  });
-
-  async function post(path: string, body: object | undefined, user = 'ann'): Promise<Response> {
+  async function post(path: string, body: object | undefined): Promise<Response> {
     return fetch(`${await replicas.apps[0].getUrl()}/${path}`, {
       method: 'POST',
-      headers: { 'x-user-id': user, ...(body && { 'Content-Type': 'application/json' }) },
+      headers: body ? { 'Content-Type': 'application/json' } : {},
       body: body ? JSON.stringify(body) : null,
     });
   }

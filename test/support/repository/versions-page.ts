@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { expect } from '@jest/globals';
 import { ROOT } from './source.js';
 
-const COLUMNS = ['all tests', 'short check', 'by hand'] as const;
+const COLUMNS = ['all tests', 'short check'] as const;
 export type Column = (typeof COLUMNS)[number];
 
 /** Returns the versions in a cell of the tables of docs/versions.md. @throws if the page has no such row. */

@@ -5,7 +5,7 @@ import { ClsPluginTransactional, TransactionHost } from '@nestjs-cls/transaction
 import { TransactionalAdapterTypeOrm } from '@nestjs-cls/transactional-adapter-typeorm';
 import { ClsModule } from 'nestjs-cls';
 import { LockModule } from 'nestjs-locked';
-import { RedisBackend } from 'nestjs-locked/redis';
+import { PostgresBackend } from 'nestjs-locked/postgres';
 import { fromTransactionHost } from 'nestjs-locked/transactions';
 import { DataSource } from 'typeorm';
 import { Wallet } from './wallet.entity.js';
@@ -34,7 +34,10 @@ import { WalletsService } from './wallets.service.js';
     LockModule.forRootAsync({
       inject: [ConfigService, TransactionHost],
       useFactory: (config: ConfigService, txHost: TransactionHost) => ({
-        backend: new RedisBackend({ url: config.get('REDIS_URL', 'redis://localhost:6379') }),
+        backend: new PostgresBackend({
+          url: config.getOrThrow<string>('DATABASE_URL'),
+          createTable: true,
+        }),
         transactions: fromTransactionHost(txHost, { createTable: true }),
       }),
     }),

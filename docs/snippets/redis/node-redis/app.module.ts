@@ -1,18 +1,14 @@
 import { Module } from '@nestjs/common';
 import { ConfigModule, ConfigService } from '@nestjs/config';
 import { LockModule } from 'nestjs-locked';
-import { RedisBackend } from 'nestjs-locked/redis';
-import { createClient } from 'redis';
+import { createBackend } from './create-backend.js';
 
 @Module({
   imports: [
     ConfigModule.forRoot({ isGlobal: true }),
     LockModule.forRootAsync({
       inject: [ConfigService],
-      useFactory: (config: ConfigService) => {
-        const client = createClient({ url: config.getOrThrow<string>('REDIS_URL') });
-        return { backend: new RedisBackend({ client }) };
-      },
+      useFactory: (config: ConfigService) => ({ backend: createBackend(config) }),
     }),
   ],
 })

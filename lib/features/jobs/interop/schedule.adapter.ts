@@ -26,7 +26,7 @@ import { type CronTime, createCronSchedule, isCronV2 } from './cron.adapter.js';
 /** The kinds of schedules, as `SchedulerRegistry.doesExist` names them, in the order of the enum `SchedulerType`. */
 const SCHEDULE_TYPES = ['cron', 'timeout', 'interval'] as const;
 type ScheduleType = (typeof SCHEDULE_TYPES)[number];
-/** The options of `@Cron` whose meaning on several replicas is known. docs/task-scheduling.md has the meanings. */
+/** The options of `@Cron` whose meaning on several replicas is known. docs/task-scheduling.md lists them. */
 const CRON_OPTIONS = new Set([
   'cronTime',
   'name',

@@ -4,3 +4,4 @@ declare const it: typeof import('@jest/globals').it;
 declare const expect: typeof import('@jest/globals').expect;
 declare const afterEach: typeof import('@jest/globals').afterEach;
 declare const vi: typeof import('@jest/globals').jest;
+declare const describe: typeof import('@jest/globals').describe;

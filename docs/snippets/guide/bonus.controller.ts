@@ -13,13 +13,13 @@ function getWalletKey(context: ExecutionContext): string {
 
 @Controller('bonus')
 export class BonusController {
-  constructor(private readonly wallets: WalletsRepository) {}
+  constructor(private readonly repository: WalletsRepository) {}
 
   @Post()
   @UseInterceptors(LockInterceptor(getWalletKey))
   async collect(@Req() { user }: AuthenticatedRequest): Promise<number> {
-    const balance = (await this.wallets.getBalance(user.id)) + 1;
-    await this.wallets.setBalance(user.id, balance);
+    const balance = (await this.repository.getBalance(user.id)) + 1;
+    await this.repository.setBalance(user.id, balance);
     return balance;
   }
 }

@@ -1,4 +1,4 @@
-import { Injectable } from '@nestjs/common';
+import { ConflictException, Injectable } from '@nestjs/common';
 import { Locked } from 'nestjs-locked';
 import { WalletsRepository } from './wallets.repository.js';
 
@@ -9,6 +9,14 @@ export class WalletsService {
   @Locked((id: number) => `wallet:${id}`)
   async deposit(id: number, amount: number): Promise<number> {
     const balance = (await this.repository.getBalance(id)) + amount;
+    await this.repository.setBalance(id, balance);
+    return balance;
+  }
+
+  @Locked((id: number) => `wallet:${id}`)
+  async withdraw(id: number, amount: number): Promise<number> {
+    const balance = (await this.repository.getBalance(id)) - amount;
+    if (balance < 0) throw new ConflictException('The balance is too low');
     await this.repository.setBalance(id, balance);
     return balance;
   }

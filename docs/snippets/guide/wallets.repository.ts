@@ -4,6 +4,10 @@ import { Injectable } from '@nestjs/common';
 export class WalletsRepository {
   private readonly balances = new Map<number, number>();
 
+  async findIds(): Promise<number[]> {
+    return [...this.balances.keys()];
+  }
+
   async getBalance(id: number): Promise<number> {
     return this.balances.get(id) ?? 0;
   }

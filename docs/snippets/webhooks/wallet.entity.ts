@@ -1,0 +1,10 @@
+import { Column, Entity, PrimaryColumn } from 'typeorm';
+
+@Entity()
+export class Wallet {
+  @PrimaryColumn('int')
+  id!: number;
+
+  @Column('int')
+  balance!: number;
+}
