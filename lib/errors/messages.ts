@@ -4,6 +4,9 @@ const ERRORS_PAGE = 'nestjs-locked/docs/errors.md';
 /** The characters that JSON leaves as they are, although they control a terminal, end a line or reverse the text. */
 const CONTROL_CHARACTERS = /[\p{Control}\p{Line_Separator}\p{Paragraph_Separator}\p{Bidi_Control}]/gu;
 
+/** A longer string without white space is no word, but a key, a URL or JSON, whose start is worth showing. */
+const MAX_WORD_LENGTH = 30;
+
 /** Works like `JSON.stringify`, and escapes all characters with which a client could forge a line of the log. */
 export function stringifyForLog(value: unknown): string {
   const escape = (character: string): string => `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`;
@@ -12,12 +15,13 @@ export function stringifyForLog(value: unknown): string {
 
 /**
  * Shortens a text to at most `maxLength` characters, of which the last is an ellipsis. The text is cut after a word,
- * unless its first word is already too long. Mask secrets first, because a part of a secret is no longer recognized.
+ * or inside a longer string such as a key. Mask secrets first, because a part of a secret is no longer recognized.
  */
 export function truncate(text: string, maxLength: number): string {
   if (text.length <= maxLength) return text;
   const wholeWords = /^.*\S(?=\s)/s.exec(text.slice(0, maxLength))?.[0];
-  return `${wholeWords ?? text.slice(0, maxLength - 1).replace(/\p{Surrogate}$/u, '')}…`;
+  if (wholeWords !== undefined && maxLength - wholeWords.length <= MAX_WORD_LENGTH) return `${wholeWords}…`;
+  return `${text.slice(0, maxLength - 1).replace(/\p{Surrogate}$/u, '')}…`;
 }
 
 /** Formats a key for a message: in quotes, on one line, and truncated if it is long. */
@@ -44,7 +48,11 @@ export function formatValue(value: unknown): string {
 
 /** Replaces the user and the password of each URL. They end at the last `@`, which a password may contain, too. */
 export function maskUserInfo(text: string): string {
-  return text.replace(/(?<=:\/\/)\S*(?=@)/g, '***');
+  // Each match takes the rest of its word, so that a long text with many URLs is read only once.
+  return text.replace(/(?<=:\/\/)\S+/g, (rest) => {
+    const end = rest.lastIndexOf('@');
+    return end === -1 ? rest : `***${rest.slice(end)}`;
+  });
 }
 
 /** Appends a link to the section of the documentation that explains the cause of an error and how to fix it. */

@@ -1,5 +1,5 @@
 import { expect, it } from '@jest/globals';
-import { quote, truncate } from '../../../lib/errors/messages.js';
+import { maskUserInfo, quote, truncate } from '../../../lib/errors/messages.js';
 
 it.each([
   ['keeps a text that fits', 'after that', 'after that'],
@@ -15,4 +15,14 @@ it.each([
 
 it('quote cuts a long key after a word', () => {
   expect(quote('search for '.repeat(20))).toMatch(/^"(search for )+search…"$/);
+});
+
+it('quote keeps the start of a long key that has one space', () => {
+  expect(quote(`GET /${'reports/'.repeat(20)}`)).toMatch(/^"GET \/(reports\/){13}\w*…"$/);
+});
+
+it('maskUserInfo reads a text with many URLs only once', () => {
+  // An algorithm that starts again at each URL would need about an hour.
+  const urls = 'http://a/,'.repeat(500_000);
+  expect(maskUserInfo(`${urls} redis://user:p@ss@host a@b://c`)).toBe(`${urls} redis://***@host a@b://c`);
 });

@@ -61,7 +61,7 @@ export function detectSilentProcesses({
       return {
         ...problem,
         severity: 'notice',
-        title,
+        title: `${name} is silent`,
         sentence: `${silenceText}. It held no lock.`,
         remedy: idleRemedy,
       };
