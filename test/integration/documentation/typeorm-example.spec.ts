@@ -7,7 +7,7 @@ import { RedisBackend } from 'nestjs-locked/redis';
 import { DataSource } from 'typeorm';
 import { CreateFences1798761600000 } from '../../../docs/snippets/fence/create-fences.migration.js';
 import { Wallet } from '../../../docs/snippets/fence/wallet.entity.js';
-import { WalletsService } from '../../../docs/snippets/fence/wallets.service.js';
+import { FencedWalletsService } from '../../../docs/snippets/fence/fenced-wallets.service.js';
 import { TestProcess } from '../../support/processes/test-process.js';
 import { withApplication } from '../../support/repository/documentation.js';
 import { type PostgresServer, startPostgres } from '../../support/servers/postgres-server.js';
@@ -35,12 +35,12 @@ it('loses no deposit with fence(), after the migration', async () => {
 
   @Module({
     imports: [LockModule.forRoot({ backend: new RedisBackend({ url: redis.url }) })],
-    providers: [WalletsService, { provide: DataSource, useValue: dataSource }],
+    providers: [FencedWalletsService, { provide: DataSource, useValue: dataSource }],
   })
   class FencedModule {}
 
   await withApplication(FencedModule, async (app) => {
-    const wallets = app.get(WalletsService);
+    const wallets = app.get(FencedWalletsService);
     await expect(wallets.deposit(1, 1)).rejects.toThrow('does not exist');
     await dataSource.runMigrations();
     expect((await Promise.all([wallets.deposit(1, 1), wallets.deposit(1, 1)])).toSorted()).toEqual([1, 2]);

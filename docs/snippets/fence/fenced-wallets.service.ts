@@ -5,7 +5,7 @@ import { DataSource } from 'typeorm';
 import { Wallet } from './wallet.entity.js';
 
 @Injectable()
-export class WalletsService {
+export class FencedWalletsService {
   constructor(private readonly dataSource: DataSource) {}
 
   @Locked((id: number) => `wallet:${id}`)
