@@ -13,5 +13,8 @@ export default defineConfig({
     { name: 'soak', folder: 'stress/soak', phase: 'real-time' },
     { name: 'load', folder: 'stress/load', phase: 'serial' },
     { name: 'faults', folder: 'stress/faults', phase: 'serial' },
+    { name: 'random-faults', folder: 'stress/random-faults', phase: 'serial' },
+    { name: 'failovers', folder: 'stress/failovers', phase: 'serial' },
+    { name: 'dashboard', folder: 'stress/dashboard', phase: 'serial' },
   ],
 });

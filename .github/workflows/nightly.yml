@@ -12,13 +12,27 @@ permissions:
 
 jobs:
   test:
-    name: npm run ${{ matrix.script }}
+    name: ${{ matrix.command }}
     strategy:
       fail-fast: false
       matrix:
-        script: ['test:stress', 'test:compat']
+        # Each job is one folder of tests. docs/contributing/tests.md has their durations.
+        command:
+          - npm run test:stress -- stress/simulation
+          - npm run test:stress -- stress/conformance
+          - npm run test:stress -- stress/soak
+          - npm run test:stress -- stress/load
+          - npm run test:stress -- stress/faults
+          - npm run test:stress -- stress/random-faults
+          - npm run test:stress -- stress/failovers
+          - npm run test:stress -- stress/dashboard
+          - npm run test:compat -- compat/docs
+          - npm run test:compat -- compat/orms
+          - npm run test:compat -- compat/packages
+          - npm run test:compat -- compat/servers
+          - npm run test:compat -- compat/serial
     runs-on: ubuntu-latest
-    timeout-minutes: 150
+    timeout-minutes: 30
     # The same system as in ci.yml.
     container:
       image: node:20-bookworm
@@ -30,4 +44,4 @@ jobs:
           fetch-depth: 0
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - uses: mamba-org/setup-micromamba@v2
-      - run: npm run ${{ matrix.script }}
+      - run: ${{ matrix.command }}

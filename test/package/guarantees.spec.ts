@@ -16,10 +16,10 @@ describe('docs/guarantees.md', () => {
     if (title !== undefined) expect(readFileSync(file, 'utf8').replace(/\s+/g, ' ')).toContain(title);
   });
 
-  it('names a test for each guarantee', () => {
+  it('names a test of the gate for each guarantee', () => {
     const [guarantees] = page.split('\n## Simulation and fault injection\n');
     const sentences = guarantees!.split(/\n(?=- |\n|#)/).filter((part) => part.startsWith('- '));
     expect(sentences.length).toBeGreaterThan(15);
-    for (const sentence of sentences) expect(sentence).toMatch(/\]\(\.\.\/test\/\S+ '/);
+    for (const sentence of sentences) expect(sentence).toMatch(/\]\(\.\.\/(?:lib|test\/(?!stress|compat))\S+ '/);
   });
 });

@@ -1,4 +1,4 @@
-// `npm run typecheck` compiles this file, which is never run. test/compat/packages/orms/types has the other ORMs.
+// `npm run typecheck` compiles this file, which is never run. test/compat/orms/types has the other ORMs.
 import { type MySql2Database } from 'drizzle-orm/mysql2';
 import { type NodePgDatabase } from 'drizzle-orm/node-postgres';
 import { type MongoClient } from 'mongodb';

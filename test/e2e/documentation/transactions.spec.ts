@@ -59,7 +59,7 @@ class AccountsService {
 @Module({ imports: [LockModule.forRoot({ drainMs: 20 })], providers: [AccountTable, AccountsService] })
 class AppModule {}
 
-// test/compat/packages/orms/transactions.spec.ts runs the applications of these pages.
+// test/compat/orms/transactions.spec.ts runs the applications of these pages.
 describe('the pages about transactions', () => {
   it('lose no deposit with @Locked above @Transactional, but some in reverse order', async () => {
     await withApplication(AppModule, async (app) => {

@@ -10,7 +10,7 @@ import { startRedisSentinel } from '../../support/servers/redis-sentinel.js';
 import { type RedisServer, untilReplicated } from '../../support/servers/redis-server.js';
 import { until } from '../../support/time/until.js';
 
-// The tests order each takeover. `test/stress/faults/failovers` leaves it to the servers.
+// The tests order each takeover. `test/stress/failovers` leaves it to the servers.
 const FAULTS = [
   ['is killed', (server: RedisServer) => server.kill()],
   ['goes silent', async (server: RedisServer) => server.pause()],

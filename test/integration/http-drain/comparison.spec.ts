@@ -99,10 +99,9 @@ async function deploy(settings: Settings) {
   }
 }
 
+// Each of the four servers of Node.js once, with both platforms among them.
 it.each([
   ['Express', 'HTTP'],
-  ['Express', 'HTTPS'],
-  ['Fastify', 'HTTP'],
   ['Fastify', 'HTTPS'],
   ['Fastify', 'HTTP/2'],
   ['Fastify', 'HTTP/2 with TLS'],

@@ -2,28 +2,19 @@ import { once } from 'node:events';
 import { Worker } from 'node:worker_threads';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { SharedMemoryBackend } from '../../../lib/backends/shared-memory/index.js';
-import { CompiledSources } from '../../support/processes/compiled-sources.js';
-import { type ContentionPlan, runContention, type ContentionResult } from './threads/run-contention.js';
+import type { CompiledSources } from '../../support/processes/compiled-sources.js';
+import { compileWorkers } from '../../support/threads/compile-workers.js';
+import { type ContentionPlan, runContention, type ContentionResult } from '../../support/threads/run-contention.js';
 
 const THREADS = 8;
 
 describe('worker threads', () => {
   let compiled: CompiledSources;
-  beforeAll(
-    () =>
-      void (compiled = new CompiledSources(
-        'lib/core',
-        'lib/errors',
-        'lib/utils',
-        'lib/backends/cas',
-        'lib/backends/shared-memory',
-        'test/stress/load/threads',
-      )),
-  );
+  beforeAll(() => void (compiled = compileWorkers()));
   afterAll(() => compiled[Symbol.dispose]());
 
   async function run(plan: Omit<ContentionPlan, 'threads'>): Promise<ContentionResult> {
-    const result = await runContention(compiled.getOutputPath('test/stress/load/threads/worker.ts'), {
+    const result = await runContention(compiled.getOutputPath('test/support/threads/worker.ts'), {
       threads: THREADS,
       ...plan,
     });
@@ -49,7 +40,7 @@ describe('worker threads', () => {
 
   it('never read a value that is half written', async () => {
     const buffer = SharedMemoryBackend.allocate({ keys: 1 });
-    const script = compiled.getOutputPath('test/stress/load/threads/hammer.ts');
+    const script = compiled.getOutputPath('test/support/threads/hammer.ts');
     const reports = await Promise.all(
       [1, 2, 3].map(async () => {
         const worker = new Worker(script, { workerData: { buffer, forMs: 2_000 } });

@@ -13,7 +13,6 @@ const LONGEST = [
   'simulation/jobs/year',
   'simulation/planted/planted-bugs',
   'integration/transactions/orms',
-  'integration/deployments',
   'fault-injection/cas/closing',
   'fault-injection/zookeeper/driver',
   'fault-injection/mongodb/failover',
@@ -22,10 +21,10 @@ const LONGEST = [
   'integration/mysql/mysql-store',
   'integration/mongodb/mongodb-store',
   'compat/servers/nestjs-locks/servers',
-  'compat/packages/orms/transactions',
-  'compat/packages/quick-start',
-  'compat/packages/samples',
-  'compat/packages/site',
+  'compat/orms/transactions',
+  'compat/docs/quick-start',
+  'compat/docs/samples',
+  'compat/docs/site',
   'compat/packages/migration/migration',
 ].map((name) => join(import.meta.dirname, '../..', `${name}.spec.ts`));
 

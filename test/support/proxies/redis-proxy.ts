@@ -1,4 +1,3 @@
-import { createHash } from 'node:crypto';
 import { type Protocol, TcpProxy } from './tcp-proxy.js';
 
 /** Starts a proxy for a Redis server. Its messages are whole requests, replies and pushes. */
@@ -10,14 +9,6 @@ export function startRedisProxy(server: { readonly port: number }): Promise<TcpP
 export function matchCalls(letters: string): (request: Buffer) => boolean {
   const verbs = new RegExp(`\\r\\n[jtJTrwp]*[${letters}][jtJTrwp]*\\r\\n`);
   return (request) => verbs.test(request.toString('latin1'));
-}
-
-/**
- * Matches requests that run a script, by its text or its digest. A client sends the text once per connection or server.
- */
-export function matchScript(lua: string): (request: Buffer) => boolean {
-  const digest = createHash('sha1').update(lua).digest('hex');
-  return (request) => request.includes(digest) || request.includes(lua);
 }
 
 /** Returns whether the message is a published message for a subscriber. */

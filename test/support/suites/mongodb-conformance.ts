@@ -27,6 +27,8 @@ export function describeMongoDbConformance(
         name: 'compare-and-swap on MongoDB',
         connect: ({ commandTimeoutMs = 30_000 }) => new MongoBackend({ url: server.url, commandTimeoutMs }),
         getChildProcessArgs: () => getConformanceProcessArgs({ kind: 'mongodb', ports: [server.port] }),
+        // The four servers of a cluster share the cores, so a request can take longer than the default lease.
+        ...(topology === 'sharded cluster' && { leaseMs: 2_000 }),
         // The server and the process keep up with 5,000 locks only if they have two cores to themselves.
         maxHeldLocks: 1_000,
         // Tombstones and placeholders have no value, and the server deletes them after a minute.

@@ -389,6 +389,17 @@ describe('after drainMs', () => {
     }
   });
 
+  it('serves a call whenever it begins, although a backend that had nothing to answer has been silent', async () => {
+    for (let idleMs = 5 * LEASE; idleMs < 8 * LEASE; idleMs += 100) {
+      const { world, locks, network } = await startDraining();
+      await world.clock.advance(idleMs);
+      network.fault = () => world.after(200);
+      const call = trackPromise(locks.run('a', () => 'ran'));
+      await world.clock.advance(LEASE);
+      expect([idleMs, call.value]).toEqual([idleMs, 'ran']);
+    }
+  });
+
   it('a call fails within 3 s if the backend is down', async () => {
     const { world, locks, network } = await startDraining();
     await world.clock.advance(5 * LEASE);

@@ -5,11 +5,11 @@ import { promisify } from 'node:util';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { postgresTableSql } from 'nestjs-locked/postgres';
 import { fenceTableSql } from 'nestjs-locked/transactions';
-import { COMMAND_TIMEOUT_MS } from '../../../support/processes/command-timeout.js';
-import { Installation } from '../../../support/processes/installation.js';
-import { readPackageJson, ROOT } from '../../../support/repository/source.js';
-import { type PostgresServer, startPostgres } from '../../../support/servers/postgres-server.js';
-import { createPostgresWallets, queryPostgres } from '../../../support/suites/orm-suites.js';
+import { COMMAND_TIMEOUT_MS } from '../../support/processes/command-timeout.js';
+import { Installation } from '../../support/processes/installation.js';
+import { readPackageJson, ROOT } from '../../support/repository/source.js';
+import { type PostgresServer, startPostgres } from '../../support/servers/postgres-server.js';
+import { createPostgresWallets, queryPostgres } from '../../support/suites/orm-suites.js';
 
 const { devDependencies } = readPackageJson();
 const TOOLS = {

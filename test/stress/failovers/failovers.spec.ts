@@ -4,7 +4,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { afterEach, describe, expect, it } from '@jest/globals';
 import { NestFactory } from '@nestjs/core';
 import { type Lock, LockService } from 'nestjs-locked';
-import { until } from '../../../support/time/until.js';
+import { until } from '../../support/time/until.js';
 import { type Client, TOPOLOGIES } from './topologies.js';
 
 const REPLICAS = 3;
@@ -54,7 +54,7 @@ describe.each(Object.entries(TOPOLOGIES))('%s, as its page configures it,', (row
 
 /** Returns the `leaseMs` with which the page says that locks survive, or undefined for the default. */
 function readLeaseMs(row: string): number | undefined {
-  const page = readFileSync(new URL('../../../../docs/failures.md', import.meta.url), 'utf8');
+  const page = readFileSync(new URL('../../../docs/failures.md', import.meta.url), 'utf8');
   const line = page.split('\n').find((text) => text.startsWith(`| [${row}]`));
   if (line === undefined) throw new Error(`docs/failures.md has no row for ${row}`);
   const value = /leaseMs: ([\d_]+)/.exec(line)?.[1];

@@ -1,8 +1,8 @@
-import { requireNodeWithSqlite } from '../../../../tools/requirements.mjs';
-import { TestProcess } from '../../../support/processes/test-process.js';
-import { type TcpProxy } from '../../../support/proxies/tcp-proxy.js';
-import { MovableClock } from '../../../support/time/movable-clock.js';
-import { until } from '../../../support/time/until.js';
+import { requireNodeWithSqlite } from '../../../tools/requirements.mjs';
+import { TestProcess } from '../../support/processes/test-process.js';
+import { type TcpProxy } from '../../support/proxies/tcp-proxy.js';
+import { MovableClock } from '../../support/time/movable-clock.js';
+import { until } from '../../support/time/until.js';
 import { type Command, type Report, type WorkerOptions } from './messages.js';
 
 /** A child process with a clock of its own, and a proxy of its own to each server. */

@@ -9,20 +9,20 @@ import { LockModule } from 'nestjs-locked';
 import { RedisBackend, type RedisBackendOptions } from 'nestjs-locked/redis';
 import { ZooKeeperBackend } from 'nestjs-locked/zookeeper';
 import { createCluster, createSentinel } from 'redis';
-import * as etcdPage from '../../../../docs/snippets/etcd/app.module.js';
-import * as mongodbPage from '../../../../docs/snippets/mongodb/app.module.js';
-import * as clusterPage from '../../../../docs/snippets/redis/cluster/app.module.js';
-import * as sentinelPage from '../../../../docs/snippets/redis/sentinel/app.module.js';
-import * as zookeeperPage from '../../../../docs/snippets/zookeeper/app.module.js';
-import * as zookeeperProductionPage from '../../../../docs/snippets/zookeeper/production/app.module.js';
-import { startEtcdCluster } from '../../../support/servers/etcd-server.js';
-import { startMongoReplicaSet } from '../../../support/servers/mongodb-replica-set.js';
-import { startRedisCluster } from '../../../support/servers/redis-cluster.js';
-import { startRedisSentinel } from '../../../support/servers/redis-sentinel.js';
-import type { TestServer } from '../../../support/servers/test-server.js';
-import { startZooKeeperEnsemble } from '../../../support/servers/zookeeper-ensemble.js';
-import { readClusterPermissions, readMinimalPermissions } from '../../../support/suites/redis-conformance.js';
-import { until } from '../../../support/time/until.js';
+import * as etcdPage from '../../../docs/snippets/etcd/app.module.js';
+import * as mongodbPage from '../../../docs/snippets/mongodb/app.module.js';
+import * as clusterPage from '../../../docs/snippets/redis/cluster/app.module.js';
+import * as sentinelPage from '../../../docs/snippets/redis/sentinel/app.module.js';
+import * as zookeeperPage from '../../../docs/snippets/zookeeper/app.module.js';
+import * as zookeeperProductionPage from '../../../docs/snippets/zookeeper/production/app.module.js';
+import { startEtcdCluster } from '../../support/servers/etcd-server.js';
+import { startMongoReplicaSet } from '../../support/servers/mongodb-replica-set.js';
+import { startRedisCluster } from '../../support/servers/redis-cluster.js';
+import { startRedisSentinel } from '../../support/servers/redis-sentinel.js';
+import type { TestServer } from '../../support/servers/test-server.js';
+import { startZooKeeperEnsemble } from '../../support/servers/zookeeper-ensemble.js';
+import { readClusterPermissions, readMinimalPermissions } from '../../support/suites/redis-conformance.js';
+import { until } from '../../support/time/until.js';
 
 /** One way to connect to the servers. */
 export interface Client {
@@ -138,7 +138,7 @@ export const TOPOLOGIES: Readonly<Record<string, (onCleanup: OnCleanup) => Promi
     const { connect } = ensemble;
     process.env['ZOOKEEPER_CONNECT'] = connect;
     const child = fork(join(import.meta.dirname, 'zookeeper-client.process.ts'), [connect], {
-      execArgv: ['--import', join(import.meta.dirname, '../../../support/processes/typescript.mjs')],
+      execArgv: ['--import', join(import.meta.dirname, '../../support/processes/typescript.mjs')],
     });
     onCleanup(() => child.kill('SIGKILL'));
     await once(child, 'message');

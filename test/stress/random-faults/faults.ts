@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { type TcpProxy } from '../../../support/proxies/tcp-proxy.js';
-import { until } from '../../../support/time/until.js';
+import { type TcpProxy } from '../../support/proxies/tcp-proxy.js';
+import { until } from '../../support/time/until.js';
 import { type FaultRun } from './fault-run.js';
 
 /** A fault. `inject` resolves when the fault has lasted for a while and is repaired. */

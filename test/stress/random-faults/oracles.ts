@@ -1,6 +1,6 @@
-import { type Entry } from '../../../simulation/history.js';
-import { tokenOrder } from '../../../simulation/oracles/token-order.js';
-import { writeOrder } from '../../../simulation/oracles/write-order.js';
+import { type Entry } from '../../simulation/history.js';
+import { tokenOrder } from '../../simulation/oracles/token-order.js';
+import { writeOrder } from '../../simulation/oracles/write-order.js';
 import { type Write } from './fenced-counters.js';
 import { type Hold } from './messages.js';
 import { type FaultRun } from './fault-run.js';

@@ -1,4 +1,4 @@
-import { type BackendAddress } from '../../../support/backends/backend-address.js';
+import { type BackendAddress } from '../../support/backends/backend-address.js';
 
 /** The task of a process. */
 export interface WorkerOptions {

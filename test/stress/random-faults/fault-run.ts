@@ -1,8 +1,8 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { createRandomGenerator } from '../../../../lib/testing/conformance/create-random-generator.js';
-import { type CompiledSources } from '../../../support/processes/compiled-sources.js';
-import { TcpProxy } from '../../../support/proxies/tcp-proxy.js';
-import { until } from '../../../support/time/until.js';
+import { createRandomGenerator } from '../../../lib/testing/conformance/create-random-generator.js';
+import { type CompiledSources } from '../../support/processes/compiled-sources.js';
+import { TcpProxy } from '../../support/proxies/tcp-proxy.js';
+import { until } from '../../support/time/until.js';
 import { type Deployment } from './deployments.js';
 import { connectionFaults, type Fault, processFaults } from './faults.js';
 import { FencedCounters } from './fenced-counters.js';
@@ -115,7 +115,7 @@ export class FaultRun implements AsyncDisposable {
       locks: options.control !== 'no locks',
       checksLock: options.control !== 'no fence',
     };
-    const program = this.program.getOutputPath('test/stress/faults/random/worker.process.ts');
+    const program = this.program.getOutputPath('test/stress/random-faults/worker.process.ts');
     const worker = await Worker.start(program, work, proxies, (report, from) => this.onReport(report, from));
     this.workers.push(worker);
     this.redirect();

@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { type Lock, LockManager } from '../../../../lib/core/index.js';
-import { createRandomGenerator } from '../../../../lib/testing/conformance/create-random-generator.js';
-import { openBackend } from '../../../support/backends/backend-address.js';
+import { type Lock, LockManager } from '../../../lib/core/index.js';
+import { createRandomGenerator } from '../../../lib/testing/conformance/create-random-generator.js';
+import { openBackend } from '../../support/backends/backend-address.js';
 import { type Access, type Hold, monotonicMs, type Command, type Report, type WorkerOptions } from './messages.js';
 
 /** A process whose callers acquire a few keys again and again, and write to the counters that the keys guard. */

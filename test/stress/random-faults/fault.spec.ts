@@ -1,7 +1,7 @@
 import { afterAll, describe, expect, it, jest } from '@jest/globals';
-import { CompiledSources } from '../../../support/processes/compiled-sources.js';
-import { limitConcurrency } from '../../../support/processes/limit-concurrency.js';
-import { SEED } from '../../seed.js';
+import { CompiledSources } from '../../support/processes/compiled-sources.js';
+import { limitConcurrency } from '../../support/processes/limit-concurrency.js';
+import { SEED } from '../seed.js';
 import { DEPLOYMENTS } from './deployments.js';
 import { FaultRun, type FaultRunOptions } from './fault-run.js';
 import { holderStopped } from './faults.js';
@@ -15,7 +15,7 @@ const RUNS = Number(process.env['FAULT_RUNS'] ?? 1);
 const inLane = limitConcurrency(2);
 const inControlLane = limitConcurrency(1);
 
-const program = new CompiledSources('lib', 'test/stress/faults/random', 'test/support');
+const program = new CompiledSources('lib', 'test/stress/random-faults', 'test/support');
 afterAll(() => program[Symbol.dispose]());
 
 // A test also waits for the concurrency limit.

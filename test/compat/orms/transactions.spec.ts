@@ -4,15 +4,15 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { afterAll, beforeAll, describe, expect, it, jest } from '@jest/globals';
 import { MongoClient } from 'mongodb';
-import { requireNodeWithSqlite } from '../../../../tools/requirements.mjs';
-import { type Dependencies, Installation, pack } from '../../../support/processes/installation.js';
-import { limitConcurrency } from '../../../support/processes/limit-concurrency.js';
-import { readPackageJson, ROOT } from '../../../support/repository/source.js';
-import { type MariaDbServer, startMariaDb } from '../../../support/servers/mariadb-server.js';
-import { type MongoDbServer, startMongoDb } from '../../../support/servers/mongodb-server.js';
-import { type MySqlServer, startMySql } from '../../../support/servers/mysql-server.js';
-import { type PostgresServer, startPostgres } from '../../../support/servers/postgres-server.js';
-import { type RedisServer, startRedisServer } from '../../../support/servers/redis-server.js';
+import { requireNodeWithSqlite } from '../../../tools/requirements.mjs';
+import { type Dependencies, Installation, pack } from '../../support/processes/installation.js';
+import { limitConcurrency } from '../../support/processes/limit-concurrency.js';
+import { readPackageJson, ROOT } from '../../support/repository/source.js';
+import { type MariaDbServer, startMariaDb } from '../../support/servers/mariadb-server.js';
+import { type MongoDbServer, startMongoDb } from '../../support/servers/mongodb-server.js';
+import { type MySqlServer, startMySql } from '../../support/servers/mysql-server.js';
+import { type PostgresServer, startPostgres } from '../../support/servers/postgres-server.js';
+import { type RedisServer, startRedisServer } from '../../support/servers/redis-server.js';
 import {
   createMongoDbWallets,
   createMySqlWallets,
@@ -21,7 +21,7 @@ import {
   ORM_SUITES_FOLDER,
   type OrmSuiteRun,
   queryPostgres,
-} from '../../../support/suites/orm-suites.js';
+} from '../../support/suites/orm-suites.js';
 
 const COMMON = getPinnedVersions(
   '@nestjs/common',
@@ -170,7 +170,7 @@ describe("fence() protects the application's own transaction of", () => {
     ['Knex', 'knex', ['direct'], orms, onSql],
     ['MikroORM 6', 'mikro-orm', ['direct'], orms, onSql],
     ['MikroORM 7', 'mikro-orm', ['direct'], mikroOrm7, onSql],
-    ['pg', 'pg', ['direct'], orms, [onPostgres]],
+    ['pg', 'pg', ['direct', 'without-status'], orms, [onPostgres]],
     ['mysql2', 'mysql2', ['direct'], orms, onMySql],
     ['MongoDB 6', 'mongodb', ['direct'], olderOrms, onMongoDb],
     ['MongoDB 7', 'mongodb', ['direct'], orms, onMongoDb],

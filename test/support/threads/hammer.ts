@@ -1,5 +1,5 @@
 import { type MessagePort, parentPort, workerData } from 'node:worker_threads';
-import { SharedMemoryStore } from '../../../../lib/backends/shared-memory/shared-memory.store.js';
+import { SharedMemoryStore } from '../../../lib/backends/shared-memory/shared-memory.store.js';
 
 const { buffer, forMs } = workerData as { buffer: SharedArrayBuffer; forMs: number };
 const store = new SharedMemoryStore({ buffer });

@@ -1,4 +1,0 @@
-import { CLAIMS } from '../../support/suites/selections.js';
-import { describeSharedMemoryConformance } from '../../support/suites/shared-memory-conformance.js';
-
-describeSharedMemoryConformance(CLAIMS);
