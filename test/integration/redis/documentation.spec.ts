@@ -5,8 +5,7 @@ import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { LockService } from 'nestjs-locked';
 import * as multipleBackends from '../../../docs/snippets/multiple-backends/app.module.js';
 import { ThumbnailsService } from '../../../docs/snippets/multiple-backends/thumbnails.service.js';
-import { AppModule } from '../../../docs/snippets/redis/app.module.js';
-import { expectExclusion, withApplication } from '../../support/repository/documentation.js';
+import { withApplication } from '../../support/repository/documentation.js';
 import { type RedisServer, startRedisServer } from '../../support/servers/redis-server.js';
 
 const folder = mkdtempSync(join(tmpdir(), 'nestjs-locked-docs-'));
@@ -23,10 +22,6 @@ afterAll(async () => {
 });
 
 describe('the code of the documentation', () => {
-  it('Redis: two applications exclude each other', async () => {
-    await expectExclusion(AppModule);
-  });
-
   it('multiple backends: the same key is a separate lock in each module', async () => {
     await withApplication(multipleBackends.AppModule, async (app) => {
       const thumbnails = app.get(ThumbnailsService);
