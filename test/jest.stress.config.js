@@ -10,6 +10,7 @@ export default defineConfig({
   projects: [
     { name: 'simulation', folder: 'stress/simulation', phase: 'cpu' },
     { name: 'conformance', folder: 'stress/conformance', phase: 'real-time' },
+    { name: 'drivers', folder: 'stress/drivers', phase: 'real-time' },
     { name: 'soak', folder: 'stress/soak', phase: 'real-time' },
     { name: 'load', folder: 'stress/load', phase: 'serial' },
     { name: 'faults', folder: 'stress/faults', phase: 'serial' },

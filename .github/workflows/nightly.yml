@@ -20,6 +20,7 @@ jobs:
         command:
           - npm run test:stress -- stress/simulation
           - npm run test:stress -- stress/conformance
+          - npm run test:stress -- stress/drivers
           - npm run test:stress -- stress/soak
           - npm run test:stress -- stress/load
           - npm run test:stress -- stress/faults

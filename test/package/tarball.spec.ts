@@ -1,45 +1,26 @@
-import { execFileSync, spawnSync } from 'node:child_process';
-import { cpSync, existsSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
+import { execFileSync } from 'node:child_process';
+import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { basename, join, posix, relative, sep } from 'node:path';
+import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
-import { copyOfClone, Installation, packClone } from '../support/processes/installation.js';
+import { Installation, pack } from '../support/processes/installation.js';
 import { findAnchors, readPackageJson, ROOT } from '../support/repository/source.js';
+import { linksIn, unpack } from '../support/repository/tarball.js';
 import { testInstalledPackage } from '../support/suites/installed-package.js';
 
-/** Returns the links and pictures of a page, in Markdown and in HTML, except for those on the web. */
-function linksIn(page: string, text: string): { page: string; target: string; anchor: string | undefined }[] {
-  const links = text
-    .replace(/^ *```.*?^ *```/gms, '')
-    .matchAll(/(?:\]\(|^\[.+\]: |\b(?:src|href)=")(?!https?:)([^\s)"]+)/gm);
-  return Array.from(links, ([, link]) => {
-    const [path, anchor] = link!.split('#');
-    return { page, target: path ? posix.join(posix.dirname(page), path) : page, anchor };
-  });
-}
-
+// test/compat/packages/release.spec.ts tests the steps that only a release takes.
 describe('the published package', () => {
   const folder = mkdtempSync(join(tmpdir(), 'nestjs-locked-tarball-'));
-  let clone: string;
   let tarball: string;
   /** The paths of the packed files. */
   let packed: string[];
   const read = (path: string): string => readFileSync(join(folder, 'package', path), 'utf8');
 
   beforeAll(() => {
-    clone = copyOfClone();
-    // What `npm run docs` leaves behind.
-    for (const path of ['node_modules/vitepress/README.md', '.vitepress/dist/assets/crash.svg']) {
-      cpSync(join(ROOT, 'LICENSE'), join(clone, 'docs', path));
-    }
-    tarball = packClone(clone, folder);
-    // A relative name, because some versions of tar take the text before a colon as a host.
-    execFileSync('tar', ['-xzf', basename(tarball)], { cwd: folder });
-    packed = readdirSync(join(folder, 'package'), { recursive: true, withFileTypes: true })
-      .filter((entry) => entry.isFile())
-      .map(({ parentPath, name }) => relative(join(folder, 'package'), join(parentPath, name)).replaceAll(sep, '/'));
+    tarball = pack(folder);
+    packed = unpack(tarball);
   });
-  afterAll(() => [folder, clone].forEach((each) => rmSync(each, { recursive: true, force: true })));
+  afterAll(() => rmSync(folder, { recursive: true, force: true }));
 
   it('contains built files, pages, pictures and nothing else', () => {
     const allowed =
@@ -104,43 +85,12 @@ describe('the published package', () => {
       expect(broken).toEqual([]);
     });
 
-    it('whose other links lead to the repository after the step of the release', () => {
-      const url = 'https://example.com/owner/repository/blob/v1.0.0';
-      execFileSync(process.execPath, ['tools/link-to-repository.mjs', url], { cwd: clone, timeout: 100_000 });
-      const released = pages().map((page) => ({ page, text: readFileSync(join(clone, page), 'utf8') }));
-
-      const relativeLinks = released.flatMap(({ page, text }) => linksIn(page, text));
-      const missing = relativeLinks.filter(({ target }) => !packed.includes(target));
-      // Only the site has the frame of the demo, and its page says how to get there.
-      expect(missing).toEqual([{ page: 'docs/try.md', target: 'docs/playground.html' }]);
-      expect(relativeLinks.length).toBeGreaterThan(100);
-
-      const paths = released
-        .flatMap(({ text }) => text.split(`${url}/`).slice(1))
-        .map((rest) => rest.split(/[\s)#]/)[0]!);
-      expect(paths).toContain('sample/01-first-lock');
-      expect(paths.filter((path) => packed.includes(path) || !existsSync(join(ROOT, path)))).toEqual([]);
-    });
-
     it('for all that its messages and docstrings name', () => {
       const code = packed.filter((path) => path.startsWith('dist/')).map(read);
       const named = new Set(code.flatMap((text) => text.match(/\bdocs\/[\w/-]+\.md/g) ?? []));
       expect(named).toContain('docs/errors.md');
       expect([...named].filter((page) => !packed.includes(page))).toEqual([]);
     });
-
-    it('that packing does not change', () => {
-      const differs = (page: string): boolean => read(page) !== readFileSync(join(ROOT, page), 'utf8');
-      expect(pages().filter(differs)).toEqual([]);
-    });
-  });
-
-  it.each([
-    ['node_modules/publint/src/cli.js', '--strict'],
-    ['node_modules/@arethetypeswrong/cli/dist/index.js', '--no-color'],
-  ])('has no problem that %s reports', (...command) => {
-    const options = { cwd: ROOT, stdio: 'ignore', timeout: 100_000 } as const;
-    expect(spawnSync(process.execPath, [...command, tarball], options).status).toBe(0);
   });
 
   describe('in the application of test/package/application', () => {

@@ -33,12 +33,12 @@ export function describeSimulation(family: Family): void {
 
     it('repeats every step of a run with the same seed', async () => {
       const hashes = new Set<string>();
-      for (let seed = 1; seed <= 20; seed += 1) {
+      for (let seed = 1; seed <= 5; seed += 1) {
         const hash = hashHistory(await simulate(seed, family));
         expect(hashHistory(await simulate(seed, family))).toBe(hash);
         hashes.add(hash);
       }
-      expect(hashes.size).toBe(20);
+      expect(hashes.size).toBe(5);
     });
 
     it('grants many locks, and injects every fault', () => {

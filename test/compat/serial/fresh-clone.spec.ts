@@ -38,10 +38,12 @@ describe(`a fresh clone with npm ${NPM_12.managerVersion} on Node.js ${NPM_12.no
     expect(output).toMatch(ALL_PASSED);
   });
 
-  it('passes the slow specs and the scripted faults of ZooKeeper', async () => {
+  it.each([
+    ['integration', 'test/integration/zookeeper test/fault-injection/zookeeper'],
+    ['stress', 'test/stress/drivers/zookeeper'],
+  ])('passes the specs of ZooKeeper in test:%s', async (command, specs) => {
     const jest = 'node --experimental-vm-modules node_modules/jest/bin/jest.js';
-    const specs = 'test/integration/zookeeper test/fault-injection/zookeeper';
-    expect(await run(`${jest} --config test/jest.integration.config.js ${specs}`)).toMatch(ALL_PASSED);
+    expect(await run(`${jest} --config test/jest.${command}.config.js ${specs}`)).toMatch(ALL_PASSED);
   });
 
   /** Resolves to the output of a command. With an empty cache, no other clone provides the driver. */

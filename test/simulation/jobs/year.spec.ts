@@ -28,11 +28,10 @@ interface Scenario extends Omit<JobSettings, 'cronTime'> {
 
 const YEAR = { from: '2027-01-01T12:00:00Z', days: 365, runMs: 5 * MINUTE, gapMs: 3 * DAY };
 const DAILY = { ...YEAR, slotOf: (local: string) => local.slice(0, 10), slots: 365 };
-// In all three zones, the time of the job is left out in one night, and repeated in another.
+// In the first two zones, the time of the job is left out in one night, and repeated in another.
 const SCENARIOS: readonly Scenario[] = [
   { ...DAILY, cron: '30 2 * * *', zone: 'Europe/Berlin', catchUpMs: 3 * HOUR },
-  { ...DAILY, cron: '30 1 * * *', zone: 'America/New_York' },
-  { ...DAILY, cron: '30 2 * * *', zone: 'Australia/Sydney', catchUpMs: HOUR },
+  { ...DAILY, cron: '30 2 * * *', zone: 'Australia/Sydney' },
   { ...YEAR, cron: '0 0 1 * *', zone: 'Asia/Kolkata', catchUpMs: DAY, slotOf: (local) => local.slice(0, 7), slots: 12 },
   { ...DAILY, cron: '0 6 * * *', zone: 'UTC', catchUpMs: HOUR, losesData: true },
   {

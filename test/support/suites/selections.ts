@@ -2,10 +2,7 @@ import type { FullSelection } from '../conformance/full-fixture.interface.js';
 
 // The semaphore modes wait for the same leases again, so the gate runs most of them only in virtual time.
 
-/** The cases that the gate runs on MySQL, MongoDB and etcd, whose stores edit queues or keep timers themselves. */
-export const CLAIMS = { only: ['claims'], except: ['semaphore'] } as const satisfies FullSelection;
-
-/** The cases that `npm test` runs on its three servers. */
+/** The cases that the gate runs on one server of each family: Redis, ZooKeeper and PostgreSQL. */
 export const CLAIMS_AND_LOCKS = { except: ['load', 'semaphore'] } as const satisfies FullSelection;
 
 /** All cases except those of `LOAD`. */

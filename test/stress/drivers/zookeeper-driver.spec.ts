@@ -67,7 +67,7 @@ describe('a driver that cannot be loaded', () => {
 
 /** Runs a situation in a process of its own. Returns how the process ended, and what it reported. */
 async function run(name: string, server: string) {
-  const child = fork(join(import.meta.dirname, 'driver.process.ts'), [name, server], {
+  const child = fork(join(import.meta.dirname, 'zookeeper-driver.process.ts'), [name, server], {
     execArgv: ['--import', join(import.meta.dirname, '../../support/processes/typescript.mjs')],
     stdio: ['ignore', 'ignore', 'pipe', 'ipc'],
   });

@@ -6,7 +6,7 @@ import { describe, expect, it } from '@jest/globals';
 import { startRedisCluster } from '../../support/servers/redis-cluster.js';
 import { startRedisSentinel } from '../../support/servers/redis-sentinel.js';
 import { type RedisServer, startRedisServer } from '../../support/servers/redis-server.js';
-import type { Scenario } from './closing.process.js';
+import type { Scenario } from './redis-closing.process.js';
 
 /** Servers of Redis, and how a process connects to them. */
 interface SetUp {
@@ -79,7 +79,7 @@ describe('a process that has closed its lock manager, or has no work,', () => {
 
 /** Runs a process. Returns its exit code, and the resources that kept it alive for longer than `graceMs`. */
 async function run(scenario: Scenario, whenHolding: () => Promise<unknown> = async () => undefined) {
-  const child = fork(join(import.meta.dirname, 'closing.process.ts'), [JSON.stringify(scenario)], {
+  const child = fork(join(import.meta.dirname, 'redis-closing.process.ts'), [JSON.stringify(scenario)], {
     execArgv: ['--import', join(import.meta.dirname, '../../support/processes/typescript.mjs')],
   });
   let left: unknown;

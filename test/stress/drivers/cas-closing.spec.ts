@@ -13,7 +13,7 @@ import { type MariaDbServer, startMariaDb } from '../../support/servers/mariadb-
 import { type MongoDbServer, startMongoDb } from '../../support/servers/mongodb-server.js';
 import { type PostgresServer, startPostgres } from '../../support/servers/postgres-server.js';
 import { until } from '../../support/time/until.js';
-import type { Arguments, Report } from './closing.process.js';
+import type { Arguments, Report } from './cas-closing.process.js';
 
 it('a manager that closes in the minHoldMs of a key frees it when that is over, and not when the lease is', async () => {
   const store = new MemoryStore();
@@ -103,7 +103,7 @@ describe.each([
 });
 
 async function run(options: Arguments): Promise<{ code: number | null; reports: Report[] }> {
-  const child = forked('closing', options);
+  const child = forked('cas-closing', options);
   const reports: Report[] = [];
   child.on('message', (report) => reports.push(report as Report));
   const hung = setTimeout(() => child.kill('SIGKILL'), 100_000);

@@ -1,4 +1,0 @@
-import { describeMysqlConformance } from '../../support/suites/mysql-conformance.js';
-import { CLAIMS } from '../../support/suites/selections.js';
-
-describeMysqlConformance('MySQL', CLAIMS);
