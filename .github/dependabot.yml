@@ -1,9 +1,9 @@
 version: 2
 updates:
-  # The development dependencies, the site, the packages of the benchmark, and the samples. The versions in
-  # test/compat and test/package/application are pinned on purpose, so they are updated by hand.
+  # The development dependencies, the site, and the packages of the benchmark. The versions in test/compat and
+  # test/package/application are pinned on purpose, so they are updated by hand.
   - package-ecosystem: npm
-    directories: ['/', '/docs', '/bench/peers', '/sample/*']
+    directories: ['/', '/docs', '/bench/peers']
     schedule:
       interval: weekly
     # A compromised release is usually withdrawn within days.
@@ -25,6 +25,21 @@ updates:
         update-types: ['version-update:semver-major']
       - dependency-name: ioredis4
       - dependency-name: ioredis5
+
+  # All samples get one pull request. The gate does not install them, so run the job compat/docs before merging it.
+  - package-ecosystem: npm
+    directories: ['/sample/*']
+    schedule:
+      interval: monthly
+    cooldown:
+      default-days: 7
+    versioning-strategy: increase-if-necessary
+    commit-message:
+      prefix: samples
+    groups:
+      samples:
+        patterns: ['*']
+    ignore:
       - dependency-name: nestjs-locked
 
   - package-ecosystem: github-actions

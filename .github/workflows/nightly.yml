@@ -16,7 +16,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        # Each job is one folder of tests. docs/contributing/tests.md has their durations.
+        # Each job is one folder of tests. docs/contributing/tests.md describes them.
         command:
           - npm run test:stress -- stress/simulation
           - npm run test:stress -- stress/conformance
@@ -45,4 +45,10 @@ jobs:
           fetch-depth: 0
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - uses: mamba-org/setup-micromamba@v2
+      - uses: actions/cache@v4
+        with:
+          path: |
+            ~/.npm
+            ~/.cache/nestjs-locked
+          key: gate-${{ hashFiles('package-lock.json', 'tools/requirements.mjs') }}
       - run: ${{ matrix.command }}

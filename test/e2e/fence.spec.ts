@@ -1,4 +1,4 @@
-// test/integration/transactions/own-transaction.spec.ts has the real transactions.
+// test/integration/transactions/orms.spec.ts has the real transactions.
 import { EventEmitter, once } from 'node:events';
 import { describe, expect, it, jest } from '@jest/globals';
 import { Injectable } from '@nestjs/common';

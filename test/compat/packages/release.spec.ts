@@ -22,8 +22,8 @@ describe('a release', () => {
     for (const path of ['node_modules/vitepress/README.md', '.vitepress/dist/assets/crash.svg']) {
       cpSync(join(ROOT, 'LICENSE'), join(clone, 'docs', path));
     }
-    // This builds the package, so packing it again needs no script.
-    npm(clone, 'publish', '--dry-run');
+    // This builds the package. Without --force, npm 11 refuses a version that is already published.
+    npm(clone, 'publish', '--dry-run', '--force');
     tarball = packClone(clone, folder, '--ignore-scripts');
     packed = unpack(tarball);
   });
@@ -32,6 +32,12 @@ describe('a release', () => {
   it('builds the package, and packs nothing of the site', () => {
     expect(packed).toContain('dist/index.js');
     expect(packed.filter((path) => /node_modules|\.vitepress/.test(path))).toEqual([]);
+  });
+
+  it('does not change a page by packing it', () => {
+    const differs = (page: string): boolean =>
+      readFileSync(join(folder, 'package', page), 'utf8') !== readFileSync(join(ROOT, page), 'utf8');
+    expect(pages().filter(differs)).toEqual([]);
   });
 
   it.each([

@@ -5,7 +5,7 @@ import { afterAll, expect, it } from '@jest/globals';
 import { Installation } from '../../support/processes/installation.js';
 import { ROOT } from '../../support/repository/source.js';
 
-/** The end-to-end suites of the decorator, the interceptor, jobs and leaders. packages/orms runs those of the ORMs. */
+/** The end-to-end suites of the decorator, the interceptor, jobs and leaders. compat/orms runs those of the ORMs. */
 const SUITES = [
   ...['locked', 'observables', 'streams', 'unread-results', 'plain-results', 'event-listeners', 'transactions'],
   ...['interceptor', 'disconnects', 'serverless', 'error-responses', 'catch-all-filters', 'entry-points/entry-points'],

@@ -101,8 +101,8 @@ async function deploy(settings: Settings) {
 
 // Each of the four servers of Node.js once, with both platforms among them.
 it.each([
-  ['Express', 'HTTP'],
-  ['Fastify', 'HTTPS'],
+  ['Express', 'HTTPS'],
+  ['Fastify', 'HTTP'],
   ['Fastify', 'HTTP/2'],
   ['Fastify', 'HTTP/2 with TLS'],
 ] as const)('a shutdown of %s over %s ends as it does without LockModule', async (platform, protocol) => {

@@ -12,7 +12,6 @@ const LONGEST = [
   'simulation/reservations',
   'simulation/jobs/year',
   'simulation/planted/planted-bugs',
-  'integration/transactions/orms',
   'fault-injection/mongodb/failover',
   'fault-injection/mongodb/stalled-server',
   'integration/mysql/mysql-store',
