@@ -7,10 +7,17 @@ import { BrokenBackend } from '../../../demo/break-the-lock/broken.backend.js';
 import { type Database } from '../../../demo/break-the-lock/database.js';
 import { openDatabase } from '../../../demo/break-the-lock/open-database.js';
 import { MemoryBackend } from '../../../lib/backends/memory/index.js';
+import { type Clock, systemClock } from '../../../lib/utils/clock.js';
 import { describeDatabases } from './databases.js';
 
 const TABLE = 'nestjs_locked_fences';
 const MODES = ['exclusive', 'shared'] as const;
+const STOPPED_CLOCK: Clock = {
+  now: () => 0,
+  wall: () => 0,
+  setTimeout: (callback, delayMs) => systemClock.setTimeout(callback, delayMs),
+  setImmediate: (callback) => systemClock.setImmediate(callback),
+};
 const outside = AsyncLocalStorage.snapshot();
 
 const KEYS = [
@@ -79,8 +86,8 @@ describeDatabases('the table of fencing tokens', (current, url) => {
       isActive: () => database().isActive(),
       ...options,
     });
-  const manager = (backend: LockBackend, transactions: FencedTransactions): LockManager => {
-    const locks = new LockManager({ backend, transactions, drainMs: 0 });
+  const manager = (backend: LockBackend, transactions: FencedTransactions, clock = systemClock): LockManager => {
+    const locks = new LockManager({ backend, transactions, drainMs: 0 }, { clock });
     opened.push(locks);
     return locks;
   };
@@ -141,6 +148,8 @@ describeDatabases('the table of fencing tokens', (current, url) => {
     const locks = manager(
       new MemoryBackend(),
       transactionsOf(() => tenants.getStore()!),
+      // A reader joins a claim only in its first 50 ms, so the time stands still.
+      STOPPED_CLOCK,
     );
     const databases: Database[] = [];
     for (const name of ['tenant_a', 'tenant_b']) {
