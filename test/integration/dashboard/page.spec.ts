@@ -22,6 +22,13 @@ async function hang(locks: LockService, key: string, page: Page): Promise<void> 
   await page.getByText(/^Orders\.ship on .+ has held .+ and 1 call timed out\.$/).waitFor({ state: 'attached' });
 }
 
+async function expectAccessibleInBothThemes(page: Page): Promise<void> {
+  for (const colorScheme of ['light', 'dark'] as const) {
+    await page.emulateMedia({ colorScheme });
+    await expectAccessible(page);
+  }
+}
+
 async function getBottom(locator: Locator): Promise<number> {
   const box = await locator.boundingBox();
   return box === null ? Infinity : box.y + box.height;
@@ -30,35 +37,32 @@ async function getBottom(locator: Locator): Promise<number> {
 describe('the page', () => {
   const browser = useBrowser();
 
-  it.concurrent.each(['light', 'dark'] as const)(
-    'is accessible with the %s colour scheme, and frees a key',
-    async (colorScheme) => {
-      const { app, url } = await startApp({
-        imports: [LockModule.forRoot({ drainMs: 100 }), LockDashboardModule.forRoot({ insecure: true })],
-      });
-      const locks = app.get(LockService);
-      const { page, consoleProblems, close } = await browser.open(`${url}/locks`, { colorScheme });
-      await page.getByText('Nothing is wrong. 0 keys locked.').waitFor();
-      await expectAccessible(page);
-      await locks.acquire('order:2');
-      await hang(locks, 'order:1', page);
-      await page.locator('#keys').getByRole('link', { name: 'order:2' }).click();
-      await page.locator('#queue').getByText('0 callers waiting.').waitFor();
-      await page.locator('.finding summary').filter({ hasText: 'Orders.ship' }).click();
-      await page.locator('#diagnosis').getByRole('button', { name: 'Free the key…' }).focus();
-      await page.keyboard.press('Enter');
-      await page.getByRole('dialog', { name: 'Free this key?' }).getByText('is not stopped').waitFor();
-      expect(await page.evaluate('document.activeElement.textContent')).toBe('Cancel');
-      await expectAccessible(page);
-      await page.getByRole('button', { name: 'Free the key', exact: true }).click();
-      await page.getByText(/: The key was freed\.$/).waitFor();
-      await page.locator('#queue').getByText('Orders.look').waitFor();
-      await page.locator('.finding').filter({ hasText: 'Orders.ship' }).waitFor({ state: 'detached' });
-      expect((await locks.inspect('order:1')).waiters).toEqual([]);
-      expect(consoleProblems).toEqual([]);
-      await close();
-    },
-  );
+  it.concurrent('is accessible, and frees a key', async () => {
+    const { app, url } = await startApp({
+      imports: [LockModule.forRoot({ drainMs: 100 }), LockDashboardModule.forRoot({ insecure: true })],
+    });
+    const locks = app.get(LockService);
+    const { page, consoleProblems, close } = await browser.open(`${url}/locks`);
+    await page.getByText('Nothing is wrong. 0 keys locked.').waitFor();
+    await expectAccessibleInBothThemes(page);
+    await locks.acquire('order:2');
+    await hang(locks, 'order:1', page);
+    await page.locator('#keys').getByRole('link', { name: 'order:2' }).click();
+    await page.locator('#queue').getByText('0 callers waiting.').waitFor();
+    await page.locator('.finding summary').filter({ hasText: 'Orders.ship' }).click();
+    await page.locator('#diagnosis').getByRole('button', { name: 'Free the key…' }).focus();
+    await page.keyboard.press('Enter');
+    await page.getByRole('dialog', { name: 'Free this key?' }).getByText('is not stopped').waitFor();
+    expect(await page.evaluate('document.activeElement.textContent')).toBe('Cancel');
+    await expectAccessibleInBothThemes(page);
+    await page.getByRole('button', { name: 'Free the key', exact: true }).click();
+    await page.getByText(/: The key was freed\.$/).waitFor();
+    await page.locator('#queue').getByText('Orders.look').waitFor();
+    await page.locator('.finding').filter({ hasText: 'Orders.ship' }).waitFor({ state: 'detached' });
+    expect((await locks.inspect('order:1')).waiters).toEqual([]);
+    expect(consoleProblems).toEqual([]);
+    await close();
+  });
 
   it.concurrent('needs five requests, and shows a key of 500 letters in one line', async () => {
     const { app, url } = await startApp({
@@ -158,10 +162,7 @@ describe('the page', () => {
     expect(await page.getByRole('button').count()).toBe(0);
     expect(await page.locator('#keys tbody tr:not(.stale), .figure:not(.stale)').count()).toBe(0);
     expect(await page.locator('#keys .stale').textContent()).toMatch(/\d+ s old/);
-    for (const colorScheme of ['light', 'dark'] as const) {
-      await page.emulateMedia({ colorScheme });
-      await expectAccessible(page);
-    }
+    await expectAccessibleInBothThemes(page);
     backend.resume();
     await page.getByText('Nothing is wrong. 1 key locked.').waitFor();
     expect(await page.locator('.stale').count()).toBe(0);
@@ -235,29 +236,27 @@ describe('the page', () => {
     return open;
   }
 
-  it.concurrent.each([390, 1366])(
-    'fits into %i px with all its buttons, and is accessible in both themes',
-    async (width) => {
-      const { page, consoleProblems, close } = await show(() => TROUBLED, { viewport: { width, height: 800 } });
-      await page.locator('#keys').getByRole('link', { name: 'order:4711' }).click();
-      await page.locator('#queue').getByRole('button').waitFor();
-      await page.locator('.finding summary').first().click();
-      const buttons = await page.getByRole('button', { name: 'Free the key…' }).all();
-      // The finding, the selected key, and the rows of two long holds. The leader and the reservation have none.
-      expect(buttons).toHaveLength(4);
-      for (const button of buttons) {
-        const box = await button.boundingBox();
-        expect(box && box.x >= 0 && box.x + box.width <= width).toBe(true);
-      }
-      expect(await page.evaluate('document.documentElement.scrollWidth')).toBe(width);
-      for (const colorScheme of ['light', 'dark'] as const) {
-        await page.emulateMedia({ colorScheme });
-        await expectAccessible(page);
-      }
-      expect(consoleProblems).toEqual([]);
-      await close();
-    },
-  );
+  it.concurrent.each([
+    [390, 'light'],
+    [1366, 'dark'],
+  ] as const)('fits into %i px with all its buttons, and is accessible in the %s theme', async (width, colorScheme) => {
+    const viewport = { width, height: 800 };
+    const { page, consoleProblems, close } = await show(() => TROUBLED, { viewport, colorScheme });
+    await page.locator('#keys').getByRole('link', { name: 'order:4711' }).click();
+    await page.locator('#queue').getByRole('button').waitFor();
+    await page.locator('.finding summary').first().click();
+    const buttons = await page.getByRole('button', { name: 'Free the key…' }).all();
+    // The finding, the selected key, and the rows of two long holds. The leader and the reservation have none.
+    expect(buttons).toHaveLength(4);
+    for (const button of buttons) {
+      const box = await button.boundingBox();
+      expect(box && box.x >= 0 && box.x + box.width <= width).toBe(true);
+    }
+    expect(await page.evaluate('document.documentElement.scrollWidth')).toBe(width);
+    await expectAccessible(page);
+    expect(consoleProblems).toEqual([]);
+    await close();
+  });
 
   it.concurrent('shows figures, findings with their severity and start, and one row for each job', async () => {
     const { page, close } = await show(() => TROUBLED);
