@@ -190,7 +190,8 @@ describe('a batch of writes', () => {
 
   it('is left to single writes if someone is inserting one of its keys by hand', async () => {
     const table = createTableName();
-    const store = openStore({ table });
+    // The batch waits for half of this time.
+    const store = openStore({ table, commandTimeoutMs: 10_000 });
     await store.read('key');
     await inOpenTransaction(`INSERT INTO ${table} VALUES ('by hand', 'b', 1)`);
     const results = await store.writeBatch([createWrite('free', A, null), createWrite('by hand', A, null)]);
