@@ -8,6 +8,13 @@ import type { Problem } from './rule.interface.js';
 /** Finds a backend that does not answer, or that answers reads and grants no locks. */
 export function detectUnavailableBackend({ backend, backendError, probeError }: Snapshot): readonly Problem[] {
   const problem = { severity: 'critical', subject: backend } as const;
+  // A Redis that is a replica refuses a write together with the reads that share its command or its connection.
+  if (backendError?.includes("READONLY You can't write") === true) {
+    const title = `${capitalize(backend)} is read-only`;
+    const sentence = `${title}: ${formatReason(backendError)}`;
+    const remedy = 'No lock is granted meanwhile. After a failover, check that the address leads to the new primary.';
+    return [{ ...problem, kind: 'backend-refuses-locks', title, sentence, remedy }];
+  }
   if (backendError !== undefined) {
     const title = `${capitalize(backend)} does not answer`;
     const sentence = `${title}: ${formatReason(backendError)}`;

@@ -399,6 +399,13 @@ describe('the diagnosis', () => {
     ]);
   });
 
+  it('does not say that a read-only Redis does not answer, if a write has failed the reads that were sent with it', () => {
+    const reason = "READONLY You can't write against a read only replica.";
+    expect(diagnose({ ...calm, backend: 'redis', backendError: reason })).toMatchObject([
+      { kind: 'backend-refuses-locks', severity: 'critical', sentence: `Redis is read-only: ${reason}` },
+    ]);
+  });
+
   it('offers the key of a job only if the run that causes the skips holds it', () => {
     const diagnoseSkips = (claim: string): unknown =>
       diagnose({ ...calm, queues: [queue('import', { claim, waiters: 0, waitingMs: 0 })], skips: skipping(180_000) });
