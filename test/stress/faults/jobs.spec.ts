@@ -25,7 +25,8 @@ const NOT_RUN = ['missed', 'skipped'];
 const servers = {
   redis: () => startRedisServer({ config: { appendonly: 'yes' } }),
   postgres: () => startPostgres(),
-  zookeeper: () => startZooKeeperServer({ config: { maxSessionTimeout: SESSION_MS } }),
+  // Like the other two, it does not wait for the disk. A busy disk would make it skip more ticks.
+  zookeeper: () => startZooKeeperServer({ config: { maxSessionTimeout: SESSION_MS, forceSync: 'no' } }),
 };
 
 /** Replicas of `jobs.process.ts`, and what they have told of each run. */
