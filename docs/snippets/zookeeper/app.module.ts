@@ -10,7 +10,8 @@ import { ZooKeeperBackend } from 'nestjs-locked/zookeeper';
       inject: [ConfigService],
       useFactory: (config: ConfigService) => ({
         backend: new ZooKeeperBackend({
-          connect: config.get('ZOOKEEPER_CONNECT', 'localhost:2181'),
+          connect: config.get('ZOOKEEPER_CONNECT', 'zk1:2181,zk2:2181,zk3:2181'),
+          sessionTimeoutMs: 40_000,
         }),
       }),
     }),

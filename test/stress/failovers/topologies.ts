@@ -14,7 +14,6 @@ import * as mongodbPage from '../../../docs/snippets/mongodb/app.module.js';
 import * as clusterPage from '../../../docs/snippets/redis/cluster/app.module.js';
 import * as sentinelPage from '../../../docs/snippets/redis/sentinel/app.module.js';
 import * as zookeeperPage from '../../../docs/snippets/zookeeper/app.module.js';
-import * as zookeeperProductionPage from '../../../docs/snippets/zookeeper/production/app.module.js';
 import { startEtcdCluster } from '../../support/servers/etcd-server.js';
 import { startMongoReplicaSet } from '../../support/servers/mongodb-replica-set.js';
 import { startRedisCluster } from '../../support/servers/redis-cluster.js';
@@ -160,9 +159,8 @@ export const TOPOLOGIES: Readonly<Record<string, (onCleanup: OnCleanup) => Promi
     return {
       failingServers: [await ensemble.leader()],
       clients: [
-        { name: 'default session', module: zookeeperPage.AppModule, write, mayLoseLocks: true },
-        ...[20_000, 30_000].map(withSession),
-        { name: 'production', module: zookeeperProductionPage.AppModule, write },
+        ...[10_000, 20_000, 30_000].map(withSession),
+        { name: 'production', module: zookeeperPage.AppModule, write },
       ],
     };
   },

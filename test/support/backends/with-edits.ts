@@ -2,7 +2,7 @@ import { TIME_PLACEHOLDER, VERSION_PLACEHOLDER } from '../../../lib/backends/cas
 import type { CasEdit, CasStore, VersionedValue } from '../../../lib/backends/index.js';
 
 /** Returns the value after an edit by the rules of `CasEdit`, or undefined if a condition of the edit is not met. */
-export function applyEdit(current: VersionedValue | null, { replace, append }: CasEdit): string | undefined {
+function applyEdit(current: VersionedValue | null, { replace, append }: CasEdit): string | undefined {
   const text = Buffer.from(current?.value ?? [])
     .toString()
     .replaceAll(VERSION_PLACEHOLDER, String(current?.version))

@@ -13,7 +13,7 @@ import type { RecordStore } from '../../../lib/core/contract/record-store.interf
 import { type FaultPlan, type FaultyCall, noFaults } from './fault-plan.js';
 
 /** The error with which a {@link FaultyBackend} rejects a call. It does not reveal whether the call was executed. */
-export class InjectedFaultError extends Error {
+class InjectedFaultError extends Error {
   constructor({ method, key }: FaultyCall) {
     super(`injected fault: ${method} of key ${JSON.stringify(key)} got no response`);
     this.name = 'InjectedFaultError';
