@@ -54,6 +54,7 @@ describe('a server that is killed and restarted', () => {
           journal[key]!.push('first starts');
           await until('the body may end', () => mayEnd, LEASE_MS);
           journal[key]!.push('first ends');
+          return lock.fencingToken;
         }),
       );
       await until('both bodies run', () => Object.keys(signals).length === 2);
@@ -61,7 +62,12 @@ describe('a server that is killed and restarted', () => {
       await server.kill();
       clock.aheadMs = LEASE_MS;
       expect(signals['lease ends']!().reason).toMatchObject({ reason: 'lease-expired' });
-      const secondCalls = Object.keys(holders).map((key) => other.run(key, () => journal[key]!.push('second starts')));
+      const secondCalls = Object.keys(holders).map((key) =>
+        other.run(key, (lock) => {
+          journal[key]!.push('second starts');
+          return lock.fencingToken;
+        }),
+      );
       await server.restart();
       await Promise.all(managers.map((locks, index) => locks.run(`reconnected:${index}`, () => undefined)));
       // A withdrawal would have been retried by now. A slow machine can only make this test less strict.
@@ -71,10 +77,11 @@ describe('a server that is killed and restarted', () => {
         expect(await third.tryAcquire(key, { backendTimeoutMs: LEASE_MS })).toBeNull();
       expect(signals['lease lasts']!().aborted).toBe(false);
       mayEnd = true;
-      await Promise.all([...firstCalls, ...secondCalls]);
+      const [firstTokens, secondTokens] = await Promise.all([Promise.all(firstCalls), Promise.all(secondCalls)]);
 
       const inOrder = ['first starts', 'first ends', 'second starts'];
       expect(journal).toEqual({ 'lease lasts': inOrder, 'lease ends': inOrder });
+      for (const [index, token] of firstTokens.entries()) expect(secondTokens[index]).toBeGreaterThan(token);
     } finally {
       await Promise.all(managers.map((locks) => locks.close()));
       await server.stop();

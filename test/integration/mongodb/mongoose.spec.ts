@@ -5,7 +5,7 @@ import { type Connection, type Model, Mongoose } from 'mongoose';
 import { LockConfigError, LockManager, type RunOptions } from 'nestjs-locked';
 import { MemoryBackend } from 'nestjs-locked/memory';
 import { TestingBackend } from 'nestjs-locked/testing';
-import { fromTransactionHost, type MongoTransactionOptions } from 'nestjs-locked/transactions';
+import { fence, fromTransactionHost, type MongoTransactionOptions } from 'nestjs-locked/transactions';
 import { captureError, CriticalSection } from '../../support/applications/apps.js';
 import { createMongooseHost } from '../../support/applications/create-transaction-host.js';
 import { type MongoDbServer, startMongoDb } from '../../support/servers/mongodb-server.js';
@@ -122,6 +122,23 @@ function pauseBeforeTransaction(key: string, overtake: () => Promise<unknown>): 
 
 /** Runs `body` outside the locks and transactions of the calling code. */
 const runDetached = AsyncLocalStorage.snapshot();
+
+describe("fence() in the application's own transaction", () => {
+  it('refuses a holder after a later one has written', async () => {
+    await server.client.db().createCollection('own_fences');
+    const writeFenced = (text: string): Promise<void> =>
+      createLocks().run('a', () =>
+        connection.transaction(async (session) => {
+          await fence(session, { database: connection, collection: 'own_fences' });
+          await notes.create([{ text }], { session });
+        }, DURABLE),
+      );
+    pauseBeforeTransaction('a', () => runDetached(() => writeFenced('next')));
+    const error = await captureError(writeFenced('late'));
+    expect(await readCommitted()).toEqual(['next']);
+    expect(error).toMatchObject(FENCED);
+  });
+});
 
 describe('the driver', () => {
   it.each([EXCLUSIVE, SHARED])(
