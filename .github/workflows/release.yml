@@ -20,7 +20,7 @@ jobs:
     timeout-minutes: 15
     permissions:
       contents: read
-      # npm signs the provenance statement with this token.
+      # With this token, npm logs in as the trusted publisher of the package, and signs the provenance statement.
       id-token: write
     steps:
       - uses: actions/checkout@v5
@@ -38,8 +38,5 @@ jobs:
         run: node tools/link-to-repository.mjs "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY/blob/$GITHUB_REF_NAME"
       - name: Publish
         run: |
-          npm config set "$(npm config get registry | sed 's/^https://'):_authToken" "$NPM_TOKEN"
           case "$GITHUB_REF_NAME" in *-*) tag=next ;; *) tag=latest ;; esac
           npm publish --provenance --access public --tag "$tag"
-        env:
-          NPM_TOKEN: ${{ secrets.NPM_TOKEN }}
