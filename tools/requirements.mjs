@@ -66,26 +66,27 @@ const CONDA_HINT = 'The set-up installs it with micromamba.';
 
 /**
  * Everything that some test needs, by the name that messages use. `isMet` checks this machine. `apt` and `brew` are the
- * packages that provide the requirement, and `hint` is printed when it is missing.
+ * packages that provide the requirement, and `hint` is printed when it is missing. `aptHint` is only for apt.
  */
 const REQUIREMENTS = {
-  bash: { isMet: () => hasPrograms('bash'), apt: ['bash'], hint: 'On Windows, run the tests in WSL.' },
+  bash: { isMet: () => hasPrograms('bash'), apt: ['bash'] },
   'Redis 7 or newer': {
     isMet: () => hasVersion('redis-server', '7.0'),
     apt: ['redis-server'],
     brew: ['redis'],
-    hint: 'Debian 12 and Ubuntu 24.04 are the first releases that have Redis 7.',
+    aptHint: 'Debian 12 and Ubuntu 24.04 are the first releases that have Redis 7.',
   },
   'PostgreSQL 14 or newer': { isMet: hasPostgres, apt: ['postgresql'], brew: ['postgresql@17'] },
   [ZOOKEEPER_SERVER]: {
     isMet: hasZooKeeper,
     apt: ['libzookeeper-java', 'default-jre-headless'],
-    hint: 'For a ZooKeeper that is not from a Debian package, set ZOOKEEPER_CLASSPATH to its jar files.',
+    brew: ['zookeeper'],
+    hint: 'Unless it is a Debian package, put java on the PATH, and set ZOOKEEPER_CLASSPATH to the jar files.',
   },
   [ZOOKEEPER_DRIVER]: {
     isMet: hasZooKeeperDriver,
     apt: ['python3', 'make', 'g++'],
-    hint: 'The next run compiles the driver, if ZooKeeper and these programs are installed.',
+    hint: 'The next run compiles the driver, if ZooKeeper, python3, make and g++ are installed.',
   },
   'a C compiler': { isMet: () => hasPrograms('cc'), apt: ['g++'] },
   [SQLITE_NODE]: { isMet: () => findNodeWithSqlite() !== undefined, hint: 'Use Node.js 22.13 or newer.' },
@@ -126,20 +127,29 @@ export function findMissing(names) {
   return [...new Set(names)].filter((name) => !REQUIREMENTS[name].isMet());
 }
 
-/** Returns the packages of `apt` or `brew` that provide the given requirements. */
-export function listPackages(names, packageManager) {
-  return [...new Set(names.flatMap((name) => REQUIREMENTS[name][packageManager] ?? []))];
+/** Returns the Debian packages that provide the given requirements. */
+export function listDebianPackages(names) {
+  return [...new Set(names.flatMap((name) => REQUIREMENTS[name].apt ?? []))];
 }
 
-/** Returns one line that names a missing requirement, and says how to install it on this operating system. */
-export function describeMissing(name) {
+/**
+ * Returns one line that names a missing requirement, and says how to get it.
+ *
+ * @param system A value of `process.platform`, or `'debian'`, which includes Ubuntu. Default: this system.
+ */
+export function describeMissing(name, system = existsSync('/etc/debian_version') ? 'debian' : process.platform) {
+  // The tests control their servers with POSIX signals, so it would not help to install one.
+  if (system === 'win32') return `The tests that need ${name} do not run on Windows. Run them in WSL.`;
   if (name === ZOOKEEPER_DRIVER && existsSync(DRIVER_FAILURE_LOG)) {
     return `${name} did not compile. To try again, read and then delete ${DRIVER_FAILURE_LOG}`;
   }
-  const [packageManager, command] =
-    process.platform === 'darwin' ? ['brew', 'brew install'] : ['apt', 'sudo apt-get install'];
-  const packages = listPackages([name], packageManager);
-  const remedies = [packages.length > 0 && `Run "${command} ${packages.join(' ')}".`, REQUIREMENTS[name].hint];
+  const { apt, aptHint, brew, hint } = REQUIREMENTS[name];
+  const remedies = [
+    system === 'darwin' && brew && `Run "brew install ${brew.join(' ')}".`,
+    system === 'debian' && apt && `Run "sudo apt-get install ${apt.join(' ')}".`,
+    system === 'debian' && aptHint,
+    hint,
+  ];
   return `${name} is not installed. ${remedies.filter(Boolean).join(' ') || 'Install it, and put it on the PATH.'}`;
 }
 

@@ -24,7 +24,7 @@ import {
   findMissing,
   hasPrograms,
   isCi,
-  listPackages,
+  listDebianPackages,
   LOG_FOLDER,
   MONGODB,
   MONGODB_VERSION,
@@ -153,7 +153,7 @@ function hasVersion(folder, version) {
 async function installSystemPackages(requirements) {
   if (process.getuid?.() !== 0 || !hasPrograms('apt-get')) return;
   // A requirement can be unmet although its package is installed, for example if the package is too old.
-  const packages = listPackages(requirements, 'apt').filter((name) => !isDebianPackageInstalled(name));
+  const packages = listDebianPackages(requirements).filter((name) => !isDebianPackageInstalled(name));
   if (packages.length === 0) return;
   console.error(`setup: apt-get will install ${packages.join(', ')}`);
   const install = 'apt-get install --yes --no-install-recommends -o DPkg::Lock::Timeout=600';

@@ -11,7 +11,7 @@ export default function reportMissingServers() {
     'These suites were left out:',
     ...leftOut.map(({ project, missing }) => `  test/integration/${project} needs ${missing.join(', ')}`),
     '',
-    ...Array.from(new Set(leftOut.flatMap(({ missing }) => missing)), describeMissing),
+    ...Array.from(new Set(leftOut.flatMap(({ missing }) => missing)), (name) => describeMissing(name)),
   ];
   console.error(lines.join('\n'));
 }
