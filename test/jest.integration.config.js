@@ -1,11 +1,12 @@
 // The configuration of "npm run test:integration": the specs that .ci/run runs in addition to those of "npm test".
 import { defineConfig, GATE_LIMITS } from './support/jest/define-config.mjs';
-import { SLOW_SPECS } from './support/jest/slow-specs.mjs';
+import { GATE_ONLY_CPU_SPECS, GATE_ONLY_SERVER_SPECS } from './support/jest/gate-only-specs.mjs';
 
 export default defineConfig({
   limits: GATE_LIMITS,
   projects: [
     { name: 'simulation', folder: 'simulation', phase: 'cpu' },
+    { name: 'slow', specs: GATE_ONLY_CPU_SPECS, phase: 'cpu' },
     { name: 'package', folder: 'package', phase: 'cpu' },
     { name: 'browser', folder: 'integration/dashboard', phase: 'cpu' },
     {
@@ -14,7 +15,7 @@ export default defineConfig({
       phase: 'real-time',
       excluded: ['integration/redis', 'integration/zookeeper', 'integration/postgres', 'integration/dashboard'],
     },
-    { name: 'slow', specs: SLOW_SPECS, phase: 'real-time' },
+    { name: 'servers', specs: GATE_ONLY_SERVER_SPECS, phase: 'real-time' },
     { name: 'fault-injection', folder: 'fault-injection', phase: 'real-time' },
   ],
 });

@@ -1,4 +1,4 @@
-import { beforeAll, beforeEach, describe, expect, it, jest } from '@jest/globals';
+import { afterEach, beforeAll, beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { type INestApplication, Inject, Injectable, type OnModuleInit, type Provider } from '@nestjs/common';
 import { Interval, ScheduleModule } from '@nestjs/schedule';
 import { Test } from '@nestjs/testing';
@@ -158,8 +158,13 @@ describe('JobScheduler', () => {
   });
 
   describe('with 100 jobs that are due at once, on a backend that needs 4 s for a read', () => {
+    let app: INestApplication;
+    // The shutdown waits for the slow reads, which end only in fake time.
+    afterEach(() => Promise.all([app.close(), pass(MINUTE)]));
+
     async function startJobs(catchUpMs: number, cron = '0 7 * * *') {
-      const scheduler = (await startReplica()).get(JobScheduler);
+      app = await startReplica();
+      const scheduler = app.get(JobScheduler);
       for (let n = 0; n < 100; n += 1) await scheduler.set(`job ${n}`, { cron, timeZone: 'UTC', catchUpMs }, record);
       await pass(Date.parse('2026-12-24T06:59:59Z') - Date.now());
       const { records } = backend;

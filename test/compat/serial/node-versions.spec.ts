@@ -15,7 +15,7 @@ const TOO_OLD = '18';
 
 const JEST = [
   ...['--experimental-vm-modules', '--disable-warning=ExperimentalWarning', 'node_modules/jest/bin/jest.js'],
-  ...['--maxWorkers=2', 'test/unit/', 'test/e2e/', 'test/integration/redis/conformance'],
+  ...['--maxWorkers=2', 'test/unit/', 'test/e2e/', 'test/integration/redis/conformance', 'http-drainer'],
 ];
 
 /** Prints why each entry point cannot be loaded, as a CommonJS module and as an ES module. */
@@ -62,9 +62,11 @@ describe('Node', () => {
   it.each(TESTED)(
     '%s passes the unit and end-to-end tests, and the conformance suite on Redis',
     async (version) => {
-      const { status, output } = await run(binaryOf(version), JEST, ROOT);
-      expect(output).toMatch(/^Tests: +([1-9]\d{2,}) passed, \1 total$/m);
-      expect(status).toBe(0);
+      for (const config of ['jest.config.js', 'test/jest.integration.config.js']) {
+        const { status, output } = await run(binaryOf(version), [...JEST, '--config', config], ROOT);
+        expect(output).toMatch(/^Tests: +([1-9]\d{2,}) passed, \1 total$/m);
+        expect(status).toBe(0);
+      }
     },
     600_000,
   );

@@ -4,6 +4,8 @@ import { swcOptions } from '../processes/swc-options.mjs';
 
 // Jest keeps the value of the shell, and with 'production' LockModule would refuse its default backend.
 process.env.NODE_ENV = 'test';
+// The ticks of a cron expression depend on the time zone of the machine. A test of another zone names it.
+process.env.TZ = 'UTC';
 
 const LIMITED_RUNNER = '<rootDir>/test/support/jest/limited-runner.mjs';
 

@@ -1,3 +1,4 @@
+// These tests need OpenSSL, and rely on how Linux queues, buffers and resets loopback connections.
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { createServer, type Server, type ServerResponse } from 'node:http';
@@ -10,9 +11,9 @@ import { connect as connectTls } from 'node:tls';
 import { beforeEach, describe, expect, it, jest } from '@jest/globals';
 import type { INestApplication } from '@nestjs/common';
 import { LockModule } from 'nestjs-locked';
-import { HttpDrainer } from '../../lib/shutdown/http-drainer.js';
-import { advanceSeconds, createApp, freezeTime, LogCollector, until } from '../support/applications/apps.js';
-import { createCertificates } from '../support/servers/certificates.js';
+import { HttpDrainer } from '../../../lib/shutdown/http-drainer.js';
+import { advanceSeconds, createApp, freezeTime, LogCollector, until } from '../../support/applications/apps.js';
+import { createCertificates } from '../../support/servers/certificates.js';
 
 // The shutdown polls with real timers, but reads its deadlines from the clock, which only the tests move.
 beforeEach(freezeTime);
