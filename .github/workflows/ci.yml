@@ -12,12 +12,17 @@ permissions:
 
 jobs:
   gate:
-    name: Checks and tests
+    name: Checks and tests (Node.js ${{ matrix.node }})
+    strategy:
+      fail-fast: false
+      matrix:
+        # Node.js 24 has another implementation of AsyncLocalStorage.
+        node: [20, 24]
     runs-on: ubuntu-latest
     timeout-minutes: 40
     # The tests run as root on Debian 12, so they install the server versions that docs/versions.md lists.
     container:
-      image: node:20-bookworm
+      image: node:${{ matrix.node }}-bookworm
       options: --init --shm-size=1g
     steps:
       - uses: actions/checkout@v5
@@ -29,15 +34,15 @@ jobs:
           path: |
             ~/.npm
             ~/.cache/nestjs-locked
-          key: gate-${{ hashFiles('package-lock.json', 'tools/requirements.mjs') }}
+          key: gate-${{ matrix.node }}-${{ hashFiles('package-lock.json', 'tools/requirements.mjs') }}
       - run: bash .ci/run
 
   first-run:
-    name: npm test without root (${{ matrix.os }}, Node.js ${{ matrix.node }})
+    name: npm start and npm test without root (${{ matrix.os }}, Node.js ${{ matrix.node }})
     strategy:
       fail-fast: false
       matrix:
-        os: [ubuntu-latest, macos-latest]
+        os: [ubuntu-latest, macos-latest, windows-latest]
         node: [22, 24, 26]
     runs-on: ${{ matrix.os }}
     timeout-minutes: 20
@@ -46,5 +51,8 @@ jobs:
       - uses: actions/setup-node@v5
         with:
           node-version: ${{ matrix.node }}
+      - run: npm start
       # This is the first run of a new contributor, in which a missing server is not a failure.
-      - run: CI=false npm test
+      - run: npm test
+        env:
+          CI: 'false'

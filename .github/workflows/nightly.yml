@@ -50,5 +50,5 @@ jobs:
           path: |
             ~/.npm
             ~/.cache/nestjs-locked
-          key: gate-${{ hashFiles('package-lock.json', 'tools/requirements.mjs') }}
+          key: gate-20-${{ hashFiles('package-lock.json', 'tools/requirements.mjs') }}
       - run: ${{ matrix.command }}
