@@ -4,6 +4,7 @@ import { GATE_ONLY_CPU_SPECS, GATE_ONLY_SERVER_SPECS } from './support/jest/gate
 
 export default defineConfig({
   limits: GATE_LIMITS,
+  forbidsWarnings: true,
   projects: [
     { name: 'simulation', folder: 'simulation', phase: 'cpu' },
     { name: 'slow', specs: GATE_ONLY_CPU_SPECS, phase: 'cpu' },

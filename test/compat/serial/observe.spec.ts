@@ -25,6 +25,10 @@ it('the end-to-end suites pass with @nestjs/observe', async () => {
     `--setupFilesAfterEnv=${join(import.meta.dirname, 'observe.setup.mjs')}`,
   ];
   const node = join(installation.folder, 'node_modules/node-24/bin/node');
-  const { stderr } = await promisify(execFile)(node, args, { cwd: ROOT, timeout: 550_000 });
-  expect(stderr).toContain(`Test Suites: ${SUITES.length} passed, ${SUITES.length} total`);
+  let passed = 0;
+  for (const config of ['jest.config.js', 'test/jest.integration.config.js']) {
+    const { stderr } = await promisify(execFile)(node, [...args, '--config', config], { cwd: ROOT, timeout: 550_000 });
+    passed += Number(/^Test Suites: (\d+) passed, \1 total$/m.exec(stderr)?.[1]);
+  }
+  expect(passed).toBe(SUITES.length);
 });
