@@ -11,6 +11,9 @@ import { type OptionRule, validateOptions } from '../../utils/validate-options.j
  */
 export const VERSION_FLOOR = 10 ** 15;
 
+/** The server's time in microseconds. */
+const CLOCK_SQL = '(extract(epoch FROM clock_timestamp()) * 1000000)::bigint';
+
 /**
  * The name of the table is limited to 49 characters, because the longer names of the sequence and the index must fit
  * into 63 bytes.
@@ -56,8 +59,8 @@ export function postgresTableSql(table?: string): string {
 /**
  * Returns a statement that sets a new or restarted sequence to the server's time in microseconds. That time is greater
  * than all earlier versions, because the earlier sequence also started at a time, and a table gets far fewer than a
- * million writes per second. The clock matters only at this moment, and never while the sequence is in use. In case
- * the clock was set back, the sequence is never set below the version of a row that still exists.
+ * million writes per second. In case the clock was set back, the sequence is never set below the version of a row that
+ * still exists.
  *
  * The advisory lock lets only the first of several concurrent statements set the sequence. A delayed second one would
  * set it back.
@@ -67,10 +70,25 @@ export function postgresTableSql(table?: string): string {
 export function buildInitializeSequenceSql({ name, sequence }: ObjectNames): string {
   return [
     `SELECT setval('${sequence}', greatest(`,
-    `    (extract(epoch FROM clock_timestamp()) * 1000000)::bigint, (SELECT max(version) FROM ${name})))`,
+    `    ${CLOCK_SQL}, (SELECT max(version) FROM ${name})))`,
     `  FROM ${buildSchemaLockSql(name)}`,
     `  WHERE nextval('${sequence}') <= ${VERSION_FLOOR};`,
   ].join('\n');
+}
+
+/**
+ * Returns a statement that raises the sequence to the server's time if it is more than a second behind. The tokens of
+ * most other backends follow the clock, so a fence that has stored one of them would otherwise refuse ours forever.
+ *
+ * The advisory lock keeps concurrent statements apart, and the clock is read once, under that lock. Writes do not take
+ * the lock. To overtake the new value, they would have to draw a million versions between `nextval` and `setval`.
+ *
+ * @internal
+ */
+export function buildCatchUpSequenceSql({ name, sequence }: ObjectNames): string {
+  return `SELECT setval('${sequence}', micros)
+    FROM (SELECT ${CLOCK_SQL} AS micros FROM ${buildSchemaLockSql(name)}) AS clock
+    WHERE nextval('${sequence}') < micros - 1000000`;
 }
 
 /**

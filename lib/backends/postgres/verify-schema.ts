@@ -1,6 +1,11 @@
 import { LockConfigError } from '../../errors/lock-config.error.js';
 import type { PostgresPool } from './postgres-pool.js';
-import { buildInitializeSequenceSql, type ObjectNames, VERSION_FLOOR } from './postgres.schema.js';
+import {
+  buildCatchUpSequenceSql,
+  buildInitializeSequenceSql,
+  type ObjectNames,
+  VERSION_FLOOR,
+} from './postgres.schema.js';
 
 /** The result of the statement that inspects the catalog. A boolean is the text `true` or `false`. */
 interface Inspection {
@@ -8,7 +13,7 @@ interface Inspection {
   /** The index of the first requirement that is not met. */
   readonly unmet: string | null;
   readonly is_initialized: string | null;
-  readonly may_initialize: string;
+  readonly may_update: string;
 }
 
 /** An SQL condition on the rows `t`, `s` (both of pg_class) and `q` (pg_sequence), and the message if it is not met. */
@@ -25,7 +30,8 @@ export function buildFingerprintSql({ name, sequence }: ObjectNames): string {
 
 /**
  * Verifies that the table and the sequence have the properties that mutual exclusion and fencing tokens depend on,
- * because a migration tool or an ORM may have created them. Initializes the sequence if it is new or was restarted.
+ * because a migration tool or an ORM may have created them. Initializes the sequence if it is new or was restarted,
+ * and otherwise lets it catch up with the clock, if the role may update it.
  *
  * @returns The value of `buildFingerprintSql` for the objects that were verified.
  * @throws LockConfigError if a property is missing, or if the role may not initialize the sequence.
@@ -37,22 +43,24 @@ export async function verifySchema(pool: PostgresPool, names: ObjectNames): Prom
       CASE ${requirements.map(([condition], index) => `WHEN (${condition}) IS NOT TRUE THEN '${index}'`).join(' ')} END
         AS unmet,
       (pg_sequence_last_value(q.seqrelid) > ${VERSION_FLOOR})::text AS is_initialized,
-      has_sequence_privilege(q.seqrelid, 'UPDATE')::text AS may_initialize
+      has_sequence_privilege(q.seqrelid, 'UPDATE')::text AS may_update
     FROM pg_class AS t, pg_class AS s LEFT JOIN pg_sequence AS q ON q.seqrelid = s.oid
     WHERE t.oid = '${name}'::regclass AND s.oid = '${sequence}'::regclass`;
   const [inspection] = (await pool.run<{ readonly rows: readonly Inspection[] }>({ text, values: [] })).rows;
   if (inspection === undefined) throw new Error(`the table ${name} or its sequence is being replaced`);
   const unmet = requirements.find((_, index) => inspection.unmet === String(index));
   if (unmet !== undefined) throw new LockConfigError(`postgres: ${unmet[1]}`);
-  if (inspection.is_initialized === 'true') return inspection.fingerprint;
-  if (inspection.may_initialize !== 'true') {
+  const isInitialized = inspection.is_initialized === 'true';
+  if (inspection.may_update === 'true') {
+    const buildSql = isInitialized ? buildCatchUpSequenceSql : buildInitializeSequenceSql;
+    await pool.run({ text: buildSql(names), values: [] });
+  } else if (!isInitialized) {
     throw new LockConfigError(
       `postgres: the sequence ${sequence} is new or was restarted, so it would repeat old fencing tokens. ` +
         'Run postgresTableSql() in a migration, or grant the privileges listed in ' +
         'nestjs-locked/docs/backends/postgres.md#permissions',
     );
   }
-  await pool.run({ text: buildInitializeSequenceSql(names), values: [] });
   return inspection.fingerprint;
 }
 

@@ -2,9 +2,16 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { beforeAll, describe, expect, it } from '@jest/globals';
 import { postgresTableSql } from '../../../lib/backends/postgres/index.js';
+import { buildSchemaLockSql, resolveObjectNames } from '../../../lib/backends/postgres/postgres.schema.js';
 import type { PostgresStore } from '../../../lib/backends/postgres/postgres.store.js';
 import { createWrite, getVersion, writeAll } from '../../../lib/testing/conformance/store/store-calls.js';
-import { createOptions, openStore, server } from '../../support/backends/postgres-setup.js';
+import {
+  createOptions,
+  inOpenTransaction,
+  openStore,
+  server,
+  waitForBlocked,
+} from '../../support/backends/postgres-setup.js';
 import { A, B, createTableName, expectAdvice, getWrittenVersion } from '../../support/backends/store-setup.js';
 
 /** Runs SQL in which `locks` stands for the name of the table. */
@@ -93,6 +100,58 @@ describe('the versions of a running store keep rising', () => {
     await server.admin.query(`SELECT setval('nestjs_locked_version', ${backup})`);
     await server.admin.query(/ALTER SEQUENCE .*;/.exec(page)![0]);
     expect((await useKey(store))[0]).toBeGreaterThan(last);
+  });
+});
+
+describe('a store that starts', () => {
+  /** Creates a table whose sequence is so many seconds ahead of the clock. */
+  async function createTable(aheadSeconds: number): Promise<{ table: string; last: bigint }> {
+    const [table, last] = [createTableName(), BigInt(Date.now() + aheadSeconds * 1_000) * 1_000n];
+    await server.admin.query(`${postgresTableSql(table)} SELECT setval('${table}_version', ${last})`);
+    return { table, last };
+  }
+
+  it('lets the versions catch up with the clock, which the tokens of other backends follow', async () => {
+    const { table } = await createTable(-2);
+    const now = BigInt(Date.now()) * 1_000n;
+    expect((await useKey(openStore({ table })))[0]).toBeGreaterThan(now);
+  });
+
+  it('does not lower versions that are ahead of the clock', async () => {
+    const { table, last } = await createTable(3_600);
+    expect((await useKey(openStore({ table })))[0]).toBeGreaterThan(last);
+  });
+
+  it('works with the old versions if it may not update the sequence', async () => {
+    const { table, last } = await createTable(-3_600);
+    await runOn(table, 'CREATE ROLE plain LOGIN; GRANT ALL ON locks TO plain; GRANT USAGE ON locks_version TO plain');
+    expect((await useKey(openStore({ table, options: createOptions({ user: 'plain' }) })))[0]).toBe(last + 1n);
+  });
+
+  it('does not undo what another start has set while it waited', async () => {
+    const { table, last } = await createTable(-3_600);
+    const other = await inOpenTransaction(`SELECT ${buildSchemaLockSql(resolveObjectNames(table).name)}`);
+    const starting = useKey(openStore({ table }));
+    await waitForBlocked(1);
+    await other.query(`SELECT setval('${table}_version', ${last + 10n ** 12n}); COMMIT`);
+    expect((await starting)[0]).toBeGreaterThan(last + 10n ** 12n);
+  });
+
+  it('lowers no version of the traffic of other stores', async () => {
+    const { table, last } = await createTable(-3_600);
+    const running = openStore({ table });
+    await useKey(running);
+    await runOn(table, `SELECT setval('locks_version', ${last})`);
+    const stores = [running, running, ...Array.from({ length: 8 }, () => openStore({ table }))];
+    const histories = await Promise.all(
+      stores.map(async (store, index) => {
+        const versions: bigint[] = [];
+        while (versions.length < 40) versions.push(...(await useKey(store, `key ${index}`)));
+        return versions;
+      }),
+    );
+    for (const versions of histories) expect(versions).toEqual(versions.toSorted((a, b) => Number(a - b)));
+    expect(new Set(histories.flat()).size).toBe(400);
   });
 });
 
