@@ -72,11 +72,7 @@ const LAYERS = [
   [['features/jobs/engine'], [...CORE, inLib('features/jobs/records', 'features/jobs/schedules')]],
   [['features/diagnostics/reports'], [...CORE, REPORTS]],
   [['features/diagnostics/survey'], [...CORE, REPORTS]],
-  // Transactions on SQLite are serialized with a lock in memory.
-  [
-    ['features/transactions/*', 'features/transactions/clients'],
-    [...CORE, inLib('backends/memory')],
-  ],
+  [['features/transactions/*', 'features/transactions/clients'], CORE],
   [
     ['features/cli'],
     [...CORE, ...SURVEY, inLib('backends', 'features/transactions/*'), packages('ioredis', 'mysql2', 'pg', 'redis')],
@@ -87,10 +83,7 @@ const LAYERS = [
     ['*', 'decorators', 'interop', 'scheduling'].map((name) => `features/jobs/${name}`),
     [...LOCK, inLib('features/jobs'), packages('cron')],
   ],
-  [
-    ['features/transactions/discovery', 'features/transactions/interop'],
-    [...LOCK, inLib('features/transactions/*')],
-  ],
+  [['features/transactions/discovery', 'features/transactions/interop'], LOCK],
   [['features/diagnostics/*'], [...SERVICE, REPORTS]],
   [['features/dashboard'], [...SERVICE, REPORTS, inLib('features/diagnostics')]],
   [['features/integrations/opentelemetry'], [...SERVICE, REPORTS, packages('@opentelemetry/api')]],

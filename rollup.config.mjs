@@ -8,8 +8,7 @@ import { transformSync } from '@swc/core';
 const COMPILED = 'dist-tsc';
 /** The chunks that several entries share, and the modules that each of them contains. */
 const SHARED_CHUNKS = {
-  // The refusals of transactions would otherwise join the chunk `nest`, which the command line must not load.
-  core: /^((core|errors|utils)\/|transactions\/refusal\.)/,
+  core: /^(core|errors|utils)\//,
   diagnostics: /^(diagnostics\/reports|jobs\/records)\//,
   memory: /^backends\/memory\//,
   nest: /^((?!index|validate)[^/]+$|diagnostics\/[^/]+$|(decorators|discovery|filters|interceptors|interop|invocation|jobs|shutdown|transactions\/(discovery|interop))\/)/,

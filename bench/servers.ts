@@ -1,6 +1,6 @@
 import { execFileSync } from 'node:child_process';
 import { join } from 'node:path';
-import { fenceTableSql } from '../lib/features/transactions/fence.sql.js';
+import { fenceTableSql } from '../lib/features/transactions/statements.js';
 import { startEtcd } from '../test/support/servers/etcd-server.js';
 import { startMariaDb } from '../test/support/servers/mariadb-server.js';
 import { startMongoDb } from '../test/support/servers/mongodb-server.js';

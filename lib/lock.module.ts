@@ -127,7 +127,10 @@ export class LockModule extends ConfigurableModuleClass {
   static override forRoot(options: typeof OPTIONS_TYPE & ForeignOptions = {}): DynamicModule {
     assertOptionsObject(options, 'LockModule');
     validateOptions({ name: options.name, isGlobal: options.isGlobal }, EXTRA_RULES, 'LockModule');
-    return addFeatures(super.forRoot(options), options.name);
+    // Nest copies only the own properties of the options, which would drop a method of their class.
+    const { isInTransaction } = options;
+    const methods = typeof isInTransaction === 'function' ? { isInTransaction: isInTransaction.bind(options) } : {};
+    return addFeatures(super.forRoot({ ...options, ...methods }), options.name);
   }
 
   /**

@@ -66,9 +66,11 @@ function createManagerOptions(options: LockModuleOptions, name: string): LockMan
     ...rest
   } = options;
   validateOptions({ ...options, backend }, OPTION_RULES, 'LockModule');
+  // If the options are an instance of a class, `rest` lacks its methods.
+  const isInTransaction = options.isInTransaction?.bind(options);
   // This default takes precedence over `npm_package_name`, so that a replica has the same name whether npm or node
   // starts it.
-  return { ...rest, backend, name, application: rest.application ?? getApplicationName() };
+  return { ...rest, backend, name, isInTransaction, application: rest.application ?? getApplicationName() };
 }
 
 function createDefaultBackend(name: string): LockBackend {

@@ -14,7 +14,6 @@ export const contenders = {
   'the recipe of ZooKeeper': coordinationServices.onZooKeeper,
   'the lock service of etcd': coordinationServices.onEtcd,
   'fence()': transactions.fence,
-  'transaction: true': transactions.option,
   pg_advisory_xact_lock: transactions.advisory,
 } satisfies Record<string, Open>;
 

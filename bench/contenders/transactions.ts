@@ -21,14 +21,6 @@ export const transactions = {
         }),
       );
   },
-  async option(url) {
-    const { fromTransactionHost } = await import('nestjs-locked/transactions');
-    const { createTypeOrmHost } = await import('../../test/support/applications/create-transaction-host.js');
-    const host = createTypeOrmHost(await connect(url));
-    const runner = fromTransactionHost(host);
-    const locks = new LockManager({ backend: await createBackend(url), transactions: runner, waitMs: WAIT_TIMEOUT_MS });
-    return (key) => locks.run(key, { transaction: true }, () => deposit(host.tx));
-  },
   async advisory(url) {
     const dataSource = await connect(url);
     return (key) =>

@@ -32,12 +32,9 @@ export const freeKeys = [
   ),
   createScenario(
     { name: 'transactions', title: 'Transactions on PostgreSQL' },
-    'Under each lock, a transaction of TypeORM reads a row and updates it. With `transaction: true`, `@nestjs-cls/transactional` opens it. The servers wait for the disk.',
-    [
-      { database: 'PostgreSQL', own: 'fence()', other: 'pg_advisory_xact_lock', callers: 8 },
-      { database: 'PostgreSQL', own: 'transaction: true', other: 'pg_advisory_xact_lock', callers: 8 },
-    ],
-    ['typeorm', '@nestjs-cls/transactional'],
+    'Under each lock, a transaction of TypeORM reads a row and updates it. The servers wait for the disk.',
+    [{ database: 'PostgreSQL', own: 'fence()', other: 'pg_advisory_xact_lock', callers: 8 }],
+    ['typeorm'],
   ),
   createScenario(
     { name: 'min-replicas', title: 'Waiting for a Redis standby' },

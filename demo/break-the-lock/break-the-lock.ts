@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { type Lock, LockManager, type TransactionRunner } from 'nestjs-locked';
-import { FencedTransactions } from 'nestjs-locked/transactions';
+import { type Lock, LockManager } from 'nestjs-locked';
+import { fence, fenceTableSql } from 'nestjs-locked/transactions';
 import { BrokenBackend } from './broken.backend.js';
 import { type Database } from './database.js';
 
@@ -8,7 +8,7 @@ import { type Database } from './database.js';
  * What protects the balance if the lock fails:
  * - `'nothing'`.
  * - `'column'`: the row of the balance has the newest fencing token, which is checked when the balance is written.
- * - `'fence'`: FencedTransactions.
+ * - `'fence'`: each transaction begins with `fence()`.
  */
 export type Protection = 'nothing' | 'column' | 'fence';
 
@@ -30,13 +30,14 @@ export async function breakTheLock(
   callers = 200,
 ): Promise<Outcome> {
   await createAccount(database);
-  const transactions = createTransactions(database, isolationLevel, protection);
   const backend = new BrokenBackend();
   const calls = Array.from({ length: callers }, async () => {
     // A lock manager for each caller, as if each were another replica.
-    const locks = new LockManager({ backend, transactions });
+    const locks = new LockManager({ backend });
     try {
-      await locks.run('account', { transaction: true }, (lock) => addOne(database, lock, protection, 1));
+      await locks.run('account', (lock) =>
+        runTransaction(database, isolationLevel, protection, () => addOne(database, lock, protection, 1)),
+      );
     } finally {
       await locks.close();
     }
@@ -49,29 +50,28 @@ export async function breakTheLock(
 export function isProof(outcomes: readonly Readonly<Record<'nothing' | 'fence', Outcome>>[]): boolean {
   return (
     outcomes.some(({ nothing }) => nothing.lost > 0) &&
-    outcomes.every(({ fence }) => fence.lost === 0 && fence.committed > 0)
+    outcomes.every(({ fence: { lost, committed } }) => lost === 0 && committed > 0)
   );
 }
 
+/** Creates an empty account, and the table of fencing tokens. */
 export async function createAccount(database: Database): Promise<void> {
+  await database.query(fenceTableSql(database.dialect));
   await database.query('DROP TABLE IF EXISTS account');
   await database.query('CREATE TABLE account (balance int NOT NULL, token bigint NOT NULL)');
   await database.query('INSERT INTO account VALUES (0, 0)');
 }
 
-export function createTransactions(
+export function runTransaction(
   database: Database,
   isolationLevel: string,
   protection: Protection,
-): TransactionRunner {
-  const run = <T>(body: () => Promise<T>): Promise<T> => database.transaction(isolationLevel, body);
-  if (protection !== 'fence') return { assertNotInTransaction: () => undefined, run: (_lock, body) => run(body) };
-  return new FencedTransactions({
-    dialect: database.dialect,
-    createTable: true,
-    run,
-    query: (sql, values) => database.query(sql, values),
-    isActive: () => database.isActive(),
+  body: () => Promise<void>,
+): Promise<void> {
+  const { dialect } = database;
+  return database.transaction(isolationLevel, async () => {
+    if (protection === 'fence') await fence({ dialect, query: (sql, values) => database.query(sql, values) });
+    await body();
   });
 }
 

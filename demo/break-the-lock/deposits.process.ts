@@ -2,26 +2,24 @@
 // database, in a transaction. The transaction also inserts a row, so that the rows count what was committed.
 import { setTimeout as sleep } from 'node:timers/promises';
 import { LockManager } from 'nestjs-locked';
-import { addOne, type Protection, createTransactions } from './break-the-lock.js';
+import { addOne, type Protection, runTransaction } from './break-the-lock.js';
 import { createBackend, openDatabase } from './open-database.js';
 import { LEASE_MS } from './stop-processes.js';
 
 const [url, protection] = process.argv.slice(2) as [string, Protection];
 const database = openDatabase(url);
-const locks = new LockManager({
-  backend: createBackend(url),
-  transactions: createTransactions(database, 'READ COMMITTED', protection),
-  leaseMs: LEASE_MS,
-});
+const locks = new LockManager({ backend: createBackend(url), leaseMs: LEASE_MS });
 
 for (;;) {
   // A key of its own, because the fencing tokens of the broken lock are larger.
-  const deposit = locks.run('deposits', { transaction: true }, async (lock) => {
-    process.send!('deposits');
-    // The statements are apart, so that most stops fall between them.
-    await addOne(database, lock, protection, 10);
-    await sleep(10);
-    await database.query('INSERT INTO deposit VALUES (1)');
-  });
+  const deposit = locks.run('deposits', { onLost: 'ignore' }, (lock) =>
+    runTransaction(database, 'READ COMMITTED', protection, async () => {
+      process.send!('deposits');
+      // The statements are apart, so that most stops fall between them.
+      await addOne(database, lock, protection, 10);
+      await sleep(10);
+      await database.query('INSERT INTO deposit VALUES (1)');
+    }),
+  );
   await deposit.catch(() => process.send!('refused'));
 }

@@ -24,7 +24,7 @@ const TOPICS = {
   'recipes/webhooks': 'webhook duplicate deduplicate',
   reservations: 'reservation reserve cooldown debounce',
   'task-scheduling': 'cron scheduler',
-  transactions: 'typeorm prisma drizzle kysely knex mikroorm',
+  transactions: 'typeorm prisma drizzle kysely knex mikroorm sequelize transactional',
   versions: 'semver',
 };
 

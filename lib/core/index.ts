@@ -11,15 +11,7 @@ export type { ClaimInfo, LockInfo } from './api/lock-info.js';
 export type { LeaderOptions } from './api/lock-options.interface.js';
 export type { Lock } from './api/lock.interface.js';
 export { LockManager } from './lock-manager.js';
-export type {
-  AcquireOptions,
-  LockKeys,
-  LockManagerOptions,
-  IsolationLevel,
-  TransactionOptions,
-  TransactionRunner,
-  RunOptions,
-} from './api/lock-options.interface.js';
+export type { AcquireOptions, LockKeys, LockManagerOptions, RunOptions } from './api/lock-options.interface.js';
 export type { LockMode } from './contract/lock-mode.js';
 export type {
   ExtendReservationOptions,

@@ -44,9 +44,9 @@ import type {
   ReserveOptions,
   ReserveResult,
 } from './api/reservation.interface.js';
+import { assertNotInTransaction } from './api/assert-not-in-transaction.js';
 import { getClaimName, type LockBackend } from './contract/lock-backend.interface.js';
 import { createInternals } from './create-internals.js';
-import { isTestDouble } from './contract/test-double.js';
 import { confirmHeld } from './handles/confirm-held.js';
 import { LockContext, lockContextStorage } from './handles/lock-context.js';
 import type { LockHandle } from './handles/lock-handle.js';
@@ -57,7 +57,6 @@ import { LocalQueue } from './queue/local-queue.js';
 import { type RequestAdapter, ReservationRunner } from './reservations/reservation-runner.js';
 import { Reservations } from './reservations/reservations.js';
 import { runAsLeader } from './run-as-leader.js';
-import { MISSING_TRANSACTIONS_ADVICE, runInTransaction } from './run-in-transaction.js';
 import { Runtime } from './runtime/runtime.js';
 import { acquireChannel, holdChannel, type LockTrace, traceCall } from './runtime/tracing.js';
 import { TrackedCall } from './runtime/tracked-call.js';
@@ -102,7 +101,7 @@ export class LockManager {
     this.runtime = new Runtime(backend, clock, random, this.origin);
     this.lifecycle = new Lifecycle(this.runtime, this.options, this.queues);
     this.reservations = new Reservations(this.runtime, this.lifecycle, this.options);
-    this.reservationRunner = new ReservationRunner(this.runtime, this.lifecycle, this.options.transactions, {
+    this.reservationRunner = new ReservationRunner(this.runtime, this.lifecycle, this.options.isInTransaction, {
       resolveOptions: (runOptions) => this.resolveRunOptions(runOptions),
       acquire: (keys, request, adapt) => this.acquireAll(keys, request, adapt),
       acquireAndRun: (keys, request, body, acquire) => this.acquireAndRun(keys, request, body, acquire),
@@ -306,8 +305,6 @@ export class LockManager {
    *
    * @throws LockNotAcquiredError with the reason `'busy'` if another call is still running under one of the
    * reservations after `waitMs`, or with the reason `'not-reserved'` if one of them does not exist.
-   * @throws LockConfigError if the call has a transaction and is nested in another call of this method, whose keys that
-   * transaction would not fence.
    * @throws the other errors of `run` and `extendReservation`.
    * @experimental A minor version may change the call with a list. The call for one key is stable.
    */
@@ -457,11 +454,6 @@ export class LockManager {
     const cached = this.runRequestCache.get(options);
     if (cached !== undefined) return cached;
     const request = resolveLockRequest(options, this.options, true);
-    if (request.transaction && this.options.transactions === undefined && !isTestDouble(this.backend)) {
-      throw new LockConfigError(
-        `transaction: true needs the option transactions of LockModule. ${MISSING_TRANSACTIONS_ADVICE}`,
-      );
-    }
     if (Object.isFrozen(options)) this.runRequestCache.set(options, request);
     return request;
   }
@@ -485,8 +477,7 @@ export class LockManager {
     try {
       const lock = this.activate(await this.acquireWithTracing(keys, request, acquire), request, call);
       pendingCall ??= lifecycle.calls.add();
-      const work = request.transaction ? () => runInTransaction(this.options.transactions, lock, request, body) : body;
-      const run = (): Promise<T> => this.runAndRelease(lock, request, work);
+      const run = (): Promise<T> => this.runAndRelease(lock, request, body);
       if (!holdChannel.hasSubscribers) return await run();
       return await traceCall(holdChannel, this.createTrace(keys, request, lock), run);
     } catch (error) {
@@ -557,12 +548,11 @@ export class LockManager {
 
   private acquireAll(keys: readonly string[], request: LockRequest, adapt = keepRequest): Promise<LockHandle> {
     const { runtime } = this;
-    const { transactions } = this.options;
     const { reentrant } = request;
     const currentContext = lockContextStorage.getStore();
     for (const key of keys) {
       const outerLock = currentContext?.findLock(runtime.backend, key);
-      if (outerLock === undefined) transactions?.assertNotInTransaction(key);
+      if (outerLock === undefined) assertNotInTransaction(this.options.isInTransaction, key);
       else if (reentrant !== 'wait') assertCanReenter(outerLock, key, request, reentrant);
     }
     // With `reentrant: 'wait'`, the call does not re-enter the locks of the calling code. It waits for those locks like

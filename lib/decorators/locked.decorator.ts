@@ -8,7 +8,7 @@ import { injectLockService } from '../invocation/inject-lock-service.util.js';
 import { addLockDeclaration, type LockDeclaration } from '../invocation/locked-metadata.util.js';
 import type { LockBusyContext, LockedOptions, LockSignal, OnBusy } from '../invocation/locked-options.interface.js';
 import { type ResolvedLockedOptions, resolveLockedOptions } from '../invocation/resolve-invocation.js';
-import { runAsPromise, selectResultHandler } from '../invocation/result-handlers.js';
+import { selectResultHandler } from '../invocation/result-handlers.js';
 import type {
   AllowedOnBusy,
   AnyLiteral,
@@ -97,11 +97,6 @@ export function Locked(key: unknown, options: LockedOptions<OnBusy, LockSignal> 
       );
     };
     copyMethodMetadata(wrapper, method);
-    const transaction = Boolean(declaredOptions.options.transaction);
-    const configError =
-      transaction && resultHandler !== runAsPromise
-        ? new LockConfigError(`${operation}: with transaction: true, the method must return a promise`)
-        : declaredOptions.configError;
     const declaration: LockDeclaration = {
       name,
       operation,
@@ -109,10 +104,9 @@ export function Locked(key: unknown, options: LockedOptions<OnBusy, LockSignal> 
       locksMethod: true,
       originalMethod: method,
       service,
-      transaction,
       fixedKeys: typeof declaredOptions.keys === 'function' ? [] : declaredOptions.keys,
       isReentrant: declaredOptions.options.reentrant === true,
-      configError,
+      configError: declaredOptions.configError,
     };
     addLockDeclaration(target, declaration, { key, options, service });
     // Modify the descriptor in place, because `applyDecorators` ignores a returned descriptor.

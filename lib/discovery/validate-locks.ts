@@ -1,7 +1,5 @@
 import { Logger } from '@nestjs/common';
 import type { ModulesContainer } from '@nestjs/core';
-import { isTestDouble } from '../core/contract/test-double.js';
-import { MISSING_TRANSACTIONS_ADVICE } from '../core/run-in-transaction.js';
 import { LockConfigError } from '../errors/lock-config.error.js';
 import { getLockModules, type ImportedLockModule } from '../get-lock-modules.util.js';
 import { isQueueListener } from '../interop/bull.adapter.js';
@@ -14,7 +12,6 @@ import {
   hasLockService,
 } from '../invocation/inject-lock-service.util.js';
 import { type DecoratorUsage, getLockDeclarations } from '../invocation/locked-metadata.util.js';
-import { isMock } from '../lock.service.js';
 import { isSameProvider } from '../utils/provider-map.js';
 import { validateHandlers } from './validate-handlers.js';
 
@@ -65,19 +62,15 @@ function getMethodError(
   { declaration, module, instance, overriddenIn }: DecoratorUsage,
   lockModules: readonly ImportedLockModule[],
 ): string | undefined {
-  const { service, transaction, configError } = declaration;
+  const { service, configError } = declaration;
   if (configError !== undefined) return configError.message;
   // An overridden method may never be called, unless the package calls it.
   if (overriddenIn !== undefined && declaration.locksMethod) return undefined;
   const isImported = lockModules.some(({ name }) => name === service);
   const hasService = instance === undefined ? isImported : hasLockService(instance, service);
-  const operation = `${declaration.operation} in ${module}`;
-  if (!hasService) {
-    const advice = isImported ? getInjectionAdvice(service) : getImportAdvice(service);
-    return `${describeMissingService(operation, service)} ${advice}`;
-  }
-  if (!transaction || hasTransactions(lockModules, service)) return undefined;
-  return `${operation} has transaction: true, but its LockModule has no option transactions. ${MISSING_TRANSACTIONS_ADVICE}`;
+  if (hasService) return undefined;
+  const advice = isImported ? getInjectionAdvice(service) : getImportAdvice(service);
+  return `${describeMissingService(`${declaration.operation} in ${module}`, service)} ${advice}`;
 }
 
 /**
@@ -114,15 +107,4 @@ function getOverrideWarnings({ declaration, overriddenIn }: DecoratorUsage): str
     `${overriddenIn.constructor.name}.${String(declaration.name)} overrides ${declaration.operation}, but does not repeat its lock decorator. ` +
       `It runs without the lock, except where it calls super. Repeat the decorator, or rename the method.${superAdvice}`,
   ];
-}
-
-/** Returns whether the LockModule with this name can open transactions, or needs none because it is a test double. */
-function hasTransactions(lockModules: readonly ImportedLockModule[], moduleName: string): boolean {
-  return lockModules.some(({ name, options, injected }) => {
-    if (name !== moduleName) return false;
-    return (
-      options.transactions !== undefined ||
-      (injected !== undefined && (isMock(injected) || isTestDouble(injected.backend)))
-    );
-  });
 }

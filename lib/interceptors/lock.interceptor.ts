@@ -7,18 +7,7 @@ import {
   type OnApplicationBootstrap,
   type Type,
 } from '@nestjs/common';
-import {
-  catchError,
-  concatAll,
-  defer,
-  EMPTY,
-  lastValueFrom,
-  map,
-  mergeMap,
-  Observable,
-  type ObservableInput,
-  throwError,
-} from 'rxjs';
+import { catchError, concatAll, defer, EMPTY, map, Observable, type ObservableInput, throwError } from 'rxjs';
 import type { ForeignOptions, LockKeys } from '../core/api/lock-options.interface.js';
 import { LockConfigError } from '../errors/lock-config.error.js';
 import { formatValue } from '../errors/messages.js';
@@ -27,8 +16,8 @@ import { ClientConnection, isDisconnectError } from '../invocation/client-connec
 import { injectLockService } from '../invocation/inject-lock-service.util.js';
 import { addLockDeclaration } from '../invocation/locked-metadata.util.js';
 import { type Invocation, LOCKED_OPTION_RULES, resolveLockedOptions } from '../invocation/resolve-invocation.js';
-import { runAsObservable, runAsPromise, toObservable } from '../invocation/result-handlers.js';
-import { ignoreErrors, type StreamScope } from '../invocation/stream-scope.js';
+import { runAsObservable } from '../invocation/result-handlers.js';
+import type { StreamScope } from '../invocation/stream-scope.js';
 import { isStream } from '../invocation/wrap-stream.js';
 import { FUNCTION_RULE, hasMethod, type OptionRules, validateOptions } from '../utils/validate-options.js';
 import type { LockInterceptorOptions } from './lock-interceptor-options.interface.js';
@@ -79,7 +68,6 @@ export function LockInterceptor(
   const lockedOptions = resolveLockedOptions(operation, key, lockOptions);
   const { service, configError } = lockedOptions;
   if (configError !== undefined) throw configError;
-  const transaction = Boolean(lockedOptions.options.transaction);
 
   class KeyedLockInterceptor implements NestInterceptor, OnApplicationBootstrap {
     /**
@@ -114,7 +102,7 @@ export function LockInterceptor(
       ...(grpcCall ? { client: ClientConnection.fromGrpcCall(grpcCall) } : getClientAndInput(context)),
     };
     const { client } = invocation;
-    const callHandler = (scope: StreamScope, onPlainResult?: () => void) =>
+    const callHandler = (scope: StreamScope, onPlainResult: () => void) =>
       callHandlerInScope(context, next, {
         interceptor,
         operation: invocation.operation,
@@ -125,13 +113,9 @@ export function LockInterceptor(
         map((value) => awaitInScope(scope, value)),
         concatAll(),
       );
-    const values = transaction
-      ? defer(() => runAsPromise(invocation, (getScope) => waitForHandler(getScope(), callHandler(getScope())))).pipe(
-          mergeMap(toObservable),
-        )
-      : holdBackPlainResult((onPlainResult) =>
-          runAsObservable(invocation, (getScope) => callHandler(getScope(), onPlainResult)),
-        );
+    const values = holdBackPlainResult((onPlainResult) =>
+      runAsObservable(invocation, (getScope) => callHandler(getScope(), onPlainResult)),
+    );
     if (grpcCall === undefined) return values;
     // Nobody waits for the response to a canceled call, and Nest would log the error.
     return values.pipe(
@@ -154,7 +138,6 @@ export function LockInterceptor(
       isInterceptor: true,
       isConditional: when !== undefined,
       service,
-      transaction,
       configError,
     },
     { key, options, service },
@@ -222,18 +205,4 @@ function holdBackPlainResult(run: (onPlainResult: () => void) => Observable<unkn
       },
     });
   });
-}
-
-/**
- * Resolves with the last value that the handler emits. If an inner interceptor abandons the handler with an error, the
- * rejection is delayed until the handler has finished, because the handler still uses the transaction.
- */
-async function waitForHandler(scope: StreamScope, values: Observable<unknown>): Promise<unknown> {
-  const endStream = scope.addStream();
-  try {
-    return await lastValueFrom(values, { defaultValue: undefined });
-  } finally {
-    void ignoreErrors(endStream);
-    await scope.closed;
-  }
 }

@@ -20,7 +20,7 @@ interface HandlerCall {
   readonly scope: StreamScope;
   readonly client: ClientConnection | undefined;
   /** Called when the handler has returned or resolved with a value that is not an Observable or another stream. */
-  readonly onPlainResult?: (() => void) | undefined;
+  readonly onPlainResult: () => void;
 }
 
 interface TrackedHandlerCall extends HandlerCall {
@@ -131,7 +131,7 @@ export function trackHandler(type: Type, method: Method, handler: Method): Metho
     const result = method.apply(this, args);
     for (const { scope, onPlainResult } of calls) {
       scope.holdUntilSettled(result);
-      const report = (value: unknown): void => (isStream(value) ? undefined : onPlainResult?.());
+      const report = (value: unknown): void => (isStream(value) ? undefined : onPlainResult());
       if (result instanceof Promise) result.then(report, () => undefined);
       else report(result);
     }

@@ -45,8 +45,6 @@ export interface LockDeclaration {
   readonly originalMethod?: unknown;
   /** The name of the LockModule whose locks the method uses. */
   readonly service: string;
-  /** Whether the decorator has the option `transaction: true`. */
-  readonly transaction?: boolean;
   /** The keys of a `@Locked` that does not compute them for each call. */
   readonly fixedKeys?: readonly string[];
   /** Whether a `@Locked` has the option `reentrant: true`. */

@@ -13,7 +13,7 @@ const substitutesByMock = new WeakMap<object, MockSubstitute>();
 /**
  * The lock manager that the decorators use if a test has replaced the lock service with a mock. `useMocker` of
  * `@nestjs/testing` injects a mock into every class with a locked method, although the test asked for none. The locks
- * are in memory, and there are no transactions and no records of jobs.
+ * are in memory, and there are no records of jobs.
  */
 export class MockSubstitute extends LockManager {
   /**

@@ -27,25 +27,20 @@ export type ResultHandler = (invocation: Invocation, body: Body) => unknown;
  *
  * @param waitController Aborts the wait for the lock.
  */
-export function runAsPromise(
+function runAsPromise(
   invocation: Invocation,
   body: Body,
   waitController = invocation.client && new AbortController(),
 ): Promise<unknown> {
   return new Promise((resolve, reject) => {
     const call = resolveInvocation(invocation);
-    const { onLost, transaction = false } = call.options;
     const runBody = async (lock: Lock): Promise<unknown> => {
       let scope: StreamScope | undefined;
-      // A transaction must stay open until its work has finished, even if the lock is lost.
-      const shouldEndOnLoss = onLost !== 'ignore' && !transaction;
+      const shouldEndOnLoss = call.options.onLost !== 'ignore';
       const getScope = (): StreamScope =>
         (scope ??= new StreamScope(lock, () => released, shouldEndOnLoss ? lock.signal : undefined));
       const value = await body(getScope);
       if (typeof value !== 'object' || !isStream(value)) return value;
-      if (transaction) {
-        throw new LockConfigError('With transaction: true, a method cannot return a stream or an Observable', lock.key);
-      }
       resolve(wrapStream(getScope(), value));
       return getScope().closed;
     };
@@ -100,7 +95,7 @@ export function runAsObservable(invocation: Invocation, body: Body): Observable<
 }
 
 /** Returns the value if it is an Observable, otherwise an Observable that emits it. */
-export function toObservable(value: unknown): Observable<unknown> {
+function toObservable(value: unknown): Observable<unknown> {
   // `of` would take a value with a method `schedule` for a scheduler.
   return isRealObservable(value) ? value : from([value]);
 }

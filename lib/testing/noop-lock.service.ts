@@ -1,4 +1,5 @@
 import { MemoryBackend } from '../backends/memory/memory.backend.js';
+import { normalizeKeys } from '../core/api/keys.js';
 import type { AcquireOptions, LockKeys, RunOptions } from '../core/api/lock-options.interface.js';
 import type { Body, Lock } from '../core/api/lock.interface.js';
 import type {
@@ -12,7 +13,9 @@ import type {
   ReserveOptions,
   ReserveResult,
 } from '../core/api/reservation.interface.js';
-import { markAsTestDouble } from '../core/contract/test-double.js';
+import type { LockBackend } from '../core/contract/lock-backend.interface.js';
+import { isTestDouble, markAsTestDouble } from '../core/contract/test-double.js';
+import { lockContextStorage } from '../core/handles/lock-context.js';
 import { LockManager } from '../core/lock-manager.js';
 import {
   isList,
@@ -37,9 +40,8 @@ import { systemClock } from '../utils/clock.js';
  * Every key can be reserved, and every reservation can be extended, released and run under, even if it was never made.
  *
  * Keys and options are still validated, and `LockService.current()` returns the lock of the running code. `inspect`
- * finds no locks, and `subscribe` reports no events. `fence` skips a mocked transaction.
- *
- * With `transaction: true`, the code runs without a transaction.
+ * finds no locks, and `subscribe` reports no events. `fence` skips a mocked transaction. Nested calls with
+ * `reentrant: true` run under the lock of their caller, one at a time, as they do with the real service.
  *
  * This class is the only way to turn locking off: no option or environment variable does that.
  *
@@ -66,7 +68,10 @@ export class NoopLockService extends LockService {
   override async run<T>(keys: LockKeys, body: (lock: Lock) => T | PromiseLike<T>): Promise<T>;
   override async run<T>(keys: LockKeys, options: RunOptions, body: (lock: Lock) => T | PromiseLike<T>): Promise<T>;
   override async run(...args: unknown[]): Promise<unknown> {
-    return createIsolatedManager().run(...(args as Parameters<LockManager['run']>));
+    const runArgs = args as Parameters<LockManager['run']>;
+    const [keys, options] = runArgs;
+    const backend = options?.reentrant === true ? findBackendOfOuterLock(keys) : undefined;
+    return (backend === undefined ? createIsolatedManager() : new LockManager({ backend })).run(...runArgs);
   }
 
   override reserve(key: string, options: ReserveOptions): Promise<ReserveResult>;
@@ -125,6 +130,14 @@ export class NoopLockService extends LockService {
     const run = resolveRun(targets, options);
     return this.run([...run.otherKeys, ...run.targets.map(({ key }) => key)], run.runOptions, body);
   }
+}
+
+/** Returns the backend on which the running code holds one of the keys. `fence` needs the same token in both calls. */
+function findBackendOfOuterLock(keys: LockKeys): LockBackend | undefined {
+  const wanted = normalizeKeys(keys);
+  const contexts = [...(lockContextStorage.getStore()?.walkOutward() ?? [])];
+  return contexts.find(({ backend, lock }) => isTestDouble(backend) && lock?.keys.some((key) => wanted.includes(key)))
+    ?.backend;
 }
 
 /** Creates a lock manager with its own empty backend, so that every key is free. */

@@ -54,7 +54,7 @@ class Orders {
     return LockService.current()?.key;
   }
 
-  @Locked('order', { transaction: true })
+  @Locked('order')
   async pay(): Promise<string> {
     return 'paid';
   }

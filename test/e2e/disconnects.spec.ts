@@ -18,7 +18,7 @@ import {
   UseInterceptors,
 } from '@nestjs/common';
 import { type Observable, Subject, switchMap, take } from 'rxjs';
-import { Locked, LockInterceptor, LockModule, LockService, type TransactionRunner } from 'nestjs-locked';
+import { Locked, LockInterceptor, LockModule, LockService } from 'nestjs-locked';
 import {
   CriticalSection,
   emptyQueue,
@@ -38,8 +38,7 @@ beforeEach(() => void (section = new CriticalSection()));
 /** Starts an application, and sends raw requests to it. `leave` resolves when the server has seen the disconnect. */
 async function send(controller: Type, requests: string) {
   const log = new LogCollector();
-  const transactions: TransactionRunner = { assertNotInTransaction: () => undefined, run: (_lock, body) => body() };
-  const imports = [LockModule.forRoot({ transactions, drainMs: 0 })];
+  const imports = [LockModule.forRoot({ drainMs: 0 })];
   const { app } = await startHttpApp({ imports, controllers: [controller] }, log);
   const client = connect(Number(new URL(await app.getUrl()).port), '127.0.0.1');
   const socket: Socket = (await once(app.getHttpServer(), 'connection'))[0];
@@ -141,32 +140,29 @@ it.each(['has another destination', 'was unpiped', 'is piped again'])(
   },
 );
 
-it.each([{}, { transaction: true }])(
-  'a client that cancels an upload frees the key, and no handler begins: %j',
-  async (options) => {
-    let calls = 0;
-    /** Like FileInterceptor with some versions of multer, it does not notice that the client has left. */
-    const upload: NestInterceptor = { intercept: (_context, next) => section.run().then(() => next.handle()) };
+it('a client that cancels an upload frees the key, and no handler begins', async () => {
+  let calls = 0;
+  /** Like FileInterceptor with some versions of multer, it does not notice that the client has left. */
+  const upload: NestInterceptor = { intercept: (_context, next) => section.run().then(() => next.handle()) };
 
-    @Controller()
-    class Uploads {
-      @Post()
-      @UseInterceptors(LockInterceptor('key', options), upload)
-      store(): void {
-        calls += 1;
-      }
+  @Controller()
+  class Uploads {
+    @Post()
+    @UseInterceptors(LockInterceptor('key'), upload)
+    store(): void {
+      calls += 1;
     }
-    const { leave, log, waitUntilFree } = await send(
-      Uploads,
-      'POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 9\r\n\r\nhalf',
-    );
-    await leave();
-    await waitUntilFree();
-    section.open();
-    await flushEventLoop();
-    expect([calls, log.errors]).toEqual([0, []]);
-  },
-);
+  }
+  const { leave, log, waitUntilFree } = await send(
+    Uploads,
+    'POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 9\r\n\r\nhalf',
+  );
+  await leave();
+  await waitUntilFree();
+  section.open();
+  await flushEventLoop();
+  expect([calls, log.errors]).toEqual([0, []]);
+});
 
 it('the events of an async @Sse method end if its client has left before Nest subscribes', async () => {
   const events = new Subject<MessageEvent>();

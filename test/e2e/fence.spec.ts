@@ -2,12 +2,22 @@
 import { EventEmitter, once } from 'node:events';
 import { describe, expect, it, jest } from '@jest/globals';
 import { Injectable } from '@nestjs/common';
+import { Interval, ScheduleModule } from '@nestjs/schedule';
 import { Test } from '@nestjs/testing';
-import { Locked, LockManager, type LockMode, LockModule, LockService } from 'nestjs-locked';
+import {
+  JobScheduler,
+  Locked,
+  LockManager,
+  type LockMode,
+  LockModule,
+  LockService,
+  OnOneInstance,
+  WithoutOverlapping,
+} from 'nestjs-locked';
 import { MemoryBackend } from 'nestjs-locked/memory';
 import { attachLockService, NoopLockService, TestingBackend } from 'nestjs-locked/testing';
 import { fence } from 'nestjs-locked/transactions';
-import { startApp } from '../support/applications/apps.js';
+import { advanceSeconds, freezeTime, startApp } from '../support/applications/apps.js';
 import { createDeepMock } from '../support/applications/create-deep-mock.js';
 
 @Injectable()
@@ -122,16 +132,76 @@ describe('fence(), also in a unit test,', () => {
     await expect(fence(manager, { lock })).rejects.toMatchObject({ code: 'LOCK_LOST', reason: 'released' });
   });
 
-  it.each<LockMode>(['shared', { limit: 2 }])('refuses the mode %j, and shows both alternatives', async (mode) => {
+  it.each<LockMode>(['shared', { limit: 2 }])('refuses the mode %j', async (mode) => {
     const call = locks.run('wallet', { mode }, () => fence(manager));
-    await expect(call).rejects.toThrow(/needs an exclusive lock.*transaction: true.*fence\(lock, .* twice/);
+    await expect(call).rejects.toThrow('needs an exclusive lock');
+  });
+
+  it('accepts an exclusive lock inside a semaphore, and one around it that the option names', async () => {
+    const semaphore = { mode: { limit: 2 } };
+    await locks.run('provider', semaphore, () => locks.run('wallet', () => fence(manager)));
+    await locks.run('wallet', (lock) => locks.run('provider', semaphore, () => fence(manager, { lock })));
   });
 
   it('refuses a lock in place of the transaction, and an unknown option', async () => {
     await locks.run('wallet', async (lock) => {
-      await expect(fence(lock, manager as never)).rejects.toThrow('fence(transaction, { lock })');
+      await expect(fence(lock as unknown as typeof manager, manager.query as never)).rejects.toThrow(
+        'fence(transaction, { lock })',
+      );
       await expect(fence(manager, lock as never)).rejects.toThrow('fence(transaction, { lock })');
       await expect(fence(manager, { tabel: 'a' } as never)).rejects.toThrow('unknown option "tabel"');
     });
+  });
+});
+
+it('fence() refuses the lock of a tick, and accepts each remedy that its error names', async () => {
+  const results: Record<string, string> = {};
+  const run = async (name: string): Promise<void> => {
+    results[name] = await fence({ withRepository: 0, query: 0 }).then(() => 'passed', String);
+  };
+  @Injectable()
+  class Jobs {
+    @Interval(10_000)
+    @OnOneInstance()
+    async alone() {
+      await run('alone');
+    }
+
+    @Interval(10_000)
+    @OnOneInstance()
+    @WithoutOverlapping()
+    async below() {
+      await run('below');
+    }
+
+    @Interval(10_000)
+    @WithoutOverlapping()
+    @OnOneInstance()
+    async above() {
+      await run('above');
+    }
+
+    @Interval(10_000)
+    @Locked('wallet')
+    @OnOneInstance()
+    async locked() {
+      await run('locked');
+    }
+  }
+  freezeTime();
+  const imports = [ScheduleModule.forRoot(), LockModule.forRoot({ backend: new TestingBackend() })];
+  const scheduler = (await startApp({ imports, providers: [Jobs] })).get(JobScheduler);
+  const cron = '*/10 * * * * *';
+  await scheduler.set('set', { cron }, () => run('set'));
+  await scheduler.set('option', { cron, withoutOverlapping: true }, () => run('option'));
+  await advanceSeconds(30);
+  const refused = expect.stringMatching(/^LockConfigError: .*@WithoutOverlapping\(\)/);
+  expect(results).toEqual({
+    alone: refused,
+    set: refused,
+    below: 'passed',
+    above: 'passed',
+    locked: 'passed',
+    option: 'passed',
   });
 });

@@ -26,7 +26,7 @@ import {
 } from '@nestjs/common';
 import { DiscoveryService, ModulesContainer } from '@nestjs/core';
 import { concatWith, lastValueFrom, map, Observable, of, retry, Subject, timeout, toArray } from 'rxjs';
-import { LockConfigError, LockInterceptor, LockModule, LockService, type TransactionRunner } from 'nestjs-locked';
+import { LockConfigError, LockInterceptor, LockModule, LockService } from 'nestjs-locked';
 import {
   flushEventLoop,
   type HttpClient,
@@ -391,30 +391,26 @@ describe.each(['impatient', 'hasty'])('a handler that another interceptor times 
   });
 });
 
-it.each([{}, { transaction: true }])(
-  'a handler does not begin after its interceptor has given it up: %j',
-  async (options) => {
-    let calls = 0;
-    let piped = (): void => undefined;
-    const slowly: PipeTransform = { transform: () => new Promise<void>((resolve) => (piped = resolve)) };
+it('a handler does not begin after its interceptor has given it up', async () => {
+  let calls = 0;
+  let piped = (): void => undefined;
+  const slowly: PipeTransform = { transform: () => new Promise<void>((resolve) => (piped = resolve)) };
 
-    @Controller()
-    class Slow {
-      @Get()
-      @UseInterceptors(LockInterceptor('slow', options), GiveUp)
-      async get(@Query('id', slowly) _id: string): Promise<void> {
-        calls += 1;
-      }
+  @Controller()
+  class Slow {
+    @Get()
+    @UseInterceptors(LockInterceptor('slow'), GiveUp)
+    async get(@Query('id', slowly) _id: string): Promise<void> {
+      calls += 1;
     }
-    const transactions: TransactionRunner = { assertNotInTransaction: () => undefined, run: (_lock, body) => body() };
-    const get = await startHttpApp({ imports: [LockModule.forRoot({ transactions })], controllers: [Slow] });
-    expect((await get('/')).status).toBe(500);
-    await until(async () => (await getQueueCounts(get.app.get(LockService), 'slow')).holders === 0);
-    piped();
-    await flushEventLoop();
-    expect(calls).toBe(0);
-  },
-);
+  }
+  const get = await startHttpApp({ imports: [LockModule.forRoot()], controllers: [Slow] });
+  expect((await get('/')).status).toBe(500);
+  await until(async () => (await getQueueCounts(get.app.get(LockService), 'slow')).holders === 0);
+  piped();
+  await flushEventLoop();
+  expect(calls).toBe(0);
+});
 
 describe('the option when', () => {
   const getId = (context: ExecutionContext): unknown => context.switchToHttp().getRequest().params.id;

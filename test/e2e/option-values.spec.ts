@@ -24,14 +24,7 @@ import { RedisBackend } from 'nestjs-locked/redis';
 import { SharedMemoryBackend } from 'nestjs-locked/shared-memory';
 import { SqliteBackend } from 'nestjs-locked/sqlite';
 import { TestingBackend } from 'nestjs-locked/testing';
-import {
-  fence,
-  FencedTransactions,
-  type FenceOptions,
-  fromTransactionHost,
-  type MongoTransactionOptions,
-  type SqlTransactionOptions,
-} from 'nestjs-locked/transactions';
+import { fence, type MongoFenceOptions, type SqlFenceOptions } from 'nestjs-locked/transactions';
 import { ZooKeeperBackend, type ZooKeeperBackendOptions } from 'nestjs-locked/zookeeper';
 import type { ForeignOptions } from '../../lib/core/api/lock-options.interface.js';
 import { NestLocksStore } from '../../lib/features/integrations/nestjs-locks/index.js';
@@ -199,7 +192,7 @@ const MANAGER = {
   maxWaiters: '1',
   application: 5,
   diagnostics: 'false',
-  transactions: {},
+  isInTransaction: false,
 };
 const RUN = {
   mode: 'read',
@@ -212,7 +205,6 @@ const RUN = {
   operation: 5,
   onLost: 'skip',
   reentrant: 'false',
-  transaction: 'false',
 };
 type Argument<Method extends 'list' | 'runAsLeader', Index extends number> = Parameters<LockManager[Method]>[Index];
 
@@ -368,29 +360,20 @@ describeOptions(
   { wrong: { leaseMs: '5000', service: 5 } },
 );
 
-const FENCE = { dialect: 'mariadb', table: SECRET_URL };
-const SQL_RUNNER = { ...FENCE, retries: '1', insideTransaction: 'false', createTable: 'false' };
 const query = async (): Promise<unknown> => [];
+const session = { hasEnded: false, inTransaction: () => true, withTransaction: query };
 
-describeOptions('fence', (options: FenceOptions) => createLocks().run('a', (lock) => fence(lock, query, options)), {
-  wrong: FENCE,
-});
-describeOptions('FencedTransactions', (options: First<typeof FencedTransactions>) => new FencedTransactions(options), {
-  valid: { run: query, query, isActive: () => false },
-  wrong: { ...SQL_RUNNER, run: {}, query: {}, isActive: false },
-  required: ['run', 'query', 'isActive'],
-});
-const host = { tx: {}, isTransactionActive: () => false, withTransaction: () => Promise.reject(new Error('unused')) };
-describeOptions('fromTransactionHost', (options: SqlTransactionOptions) => fromTransactionHost(host, options), {
-  wrong: SQL_RUNNER,
-});
 describeOptions(
-  'fromTransactionHost with MongoDB',
-  (options: MongoTransactionOptions) => fromTransactionHost(host, options),
-  {
-    valid: { database: { collection: query, createCollection: query } },
-    wrong: { database: SECRET_URL, collection: '', insideTransaction: 'false' },
-  },
+  'fence',
+  (options: SqlFenceOptions) => createLocks().run('a', () => fence({ dialect: 'postgres', query }, options)),
+  { wrong: { lock: {}, dialect: 'mariadb', table: SECRET_URL } },
+);
+// The database is checked only when it is used, which integration/mongodb/mongoose.spec.ts tests.
+describeOptions(
+  'fence with a session',
+  (options: Omit<MongoFenceOptions, 'database'>) =>
+    createLocks().run('a', () => fence(session, options as MongoFenceOptions)),
+  { wrong: { lock: {}, collection: '' } },
 );
 
 describeOptions('observeLocks', (options: Parameters<typeof observeLocks>[0]) => observeLocks(options)(), {

@@ -1,6 +1,6 @@
 import { expect, it } from '@jest/globals';
 import { Controller, Get, Injectable, UseInterceptors } from '@nestjs/common';
-import { Locked, LockInterceptor, LockModule, LockService, type TransactionRunner } from 'nestjs-locked';
+import { Locked, LockInterceptor, LockModule, LockService } from 'nestjs-locked';
 import { emptyQueue, getQueueCounts, startAppWith, startHttpApp } from '../support/applications/apps.js';
 
 /** RxJS takes an object with `schedule` for a scheduler. */
@@ -38,20 +38,16 @@ it.each<[string, () => object]>([
   expect(await getQueueCounts(locks, 'campaign')).toEqual(emptyQueue);
 });
 
-it.each([{}, { transaction: true }, { onBusy: () => new Campaign() }])(
-  'LockInterceptor sends an entity unchanged: %p',
-  async (options) => {
-    @Controller()
-    class Campaigns {
-      @Get()
-      @UseInterceptors(LockInterceptor('campaign', options))
-      find(): Campaign {
-        return new Campaign();
-      }
+it.each([{}, { onBusy: () => new Campaign() }])('LockInterceptor sends an entity unchanged: %p', async (options) => {
+  @Controller()
+  class Campaigns {
+    @Get()
+    @UseInterceptors(LockInterceptor('campaign', options))
+    find(): Campaign {
+      return new Campaign();
     }
-    const transactions: TransactionRunner = { assertNotInTransaction: () => undefined, run: (_lock, body) => body() };
-    const send = await startHttpApp({ imports: [LockModule.forRoot({ transactions })], controllers: [Campaigns] });
-    if ('onBusy' in options) await send.app.get(LockService).acquire('campaign');
-    expect(await (await send('/')).json()).toEqual({ status: 'draft' });
-  },
-);
+  }
+  const send = await startHttpApp({ imports: [LockModule.forRoot()], controllers: [Campaigns] });
+  if ('onBusy' in options) await send.app.get(LockService).acquire('campaign');
+  expect(await (await send('/')).json()).toEqual({ status: 'draft' });
+});

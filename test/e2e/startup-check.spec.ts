@@ -123,9 +123,6 @@ describe('an application with several mistakes', () => {
 
       @Locked('order', { service: 'nowhere' })
       async pack(): Promise<void> {}
-
-      @Locked('order', { transaction: true })
-      async pay(): Promise<void> {}
     }
 
     @Controller()
@@ -143,7 +140,6 @@ describe('an application with several mistakes', () => {
       expect.stringMatching(/^LockModule 'default' is imported twice/),
       expect.stringMatching(/^Orders\.bill: minHoldMs .* at most maxHoldMs, which is 1000, not 2000/),
       expect.stringMatching(/^Orders\.pack in \w+ needs the lock service 'nowhere', but that service was not injected/),
-      expect.stringMatching(/^Orders\.pay in \w+ has transaction: true, but .*await fence\(manager\)/),
       expect.stringMatching(/^Orders\.ship: waitMs .* not -1$/),
       expect.stringMatching(/^Reports\.monthly: key must not be an empty string/),
     ]);

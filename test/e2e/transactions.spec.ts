@@ -1,154 +1,95 @@
-import { Readable } from 'node:stream';
-import { beforeEach, describe, expect, it, jest } from '@jest/globals';
-import { Controller, Get, Injectable, type Provider, UseInterceptors } from '@nestjs/common';
+import { AsyncLocalStorage } from 'node:async_hooks';
+import { describe, expect, it } from '@jest/globals';
+import { Injectable, type Provider } from '@nestjs/common';
 import { EventEmitter2, EventEmitterModule } from '@nestjs/event-emitter';
 import { Timeout } from '@nestjs/schedule';
-import { Test } from '@nestjs/testing';
-import { Observable, of } from 'rxjs';
 import {
-  LockConfigError,
   Locked,
   LockInterceptor,
+  LockManager,
   LockModule,
+  type LockModuleOptions,
   LockService,
   OnOneInstance,
-  type TransactionRunner,
   WithoutOverlapping,
 } from 'nestjs-locked';
-import { NoopLockService, TestingBackend } from 'nestjs-locked/testing';
-import { LogCollector, getStartupProblems, startHttpApp, startApp } from '../support/applications/apps.js';
+import { MemoryBackend } from 'nestjs-locked/memory';
+import { LogCollector, getStartupProblems, startApp } from '../support/applications/apps.js';
 
-let steps: string[] = [];
-/** Writes down when transactions begin and end. */
-const transactions: TransactionRunner = {
-  assertNotInTransaction: () => undefined,
-  run: async (_lock, body) => {
-    steps.push('begin');
-    try {
-      const value = await body();
-      steps.push('commit');
-      return value;
-    } catch (error) {
-      steps.push('rollback');
-      throw error;
-    }
-  },
-};
-const imports = [LockModule.forRoot({ transactions })];
+const transaction = new AsyncLocalStorage<true>();
+const imports = [LockModule.forRoot({ isInTransaction: () => transaction.getStore() === true })];
 
-beforeEach(() => {
-  steps = [];
-});
+describe('a lock inside a transaction', () => {
+  const REFUSAL = 'Lock "order" was requested inside an open transaction';
 
-describe('a method with transaction: true', () => {
-  it('fails the start if its result does not end with the method', async () => {
-    @Injectable()
-    class Reports {
-      @Locked('report', { transaction: true })
-      rows(): Observable<number> {
-        return of(1);
-      }
-
-      @Locked('report', { transaction: true })
-      async *lines(): AsyncGenerator<string> {
-        yield 'line';
-      }
-    }
-    expect(await getStartupProblems({ imports, providers: [Reports] })).toEqual([
-      'Reports.rows: with transaction: true, the method must return a promise',
-      'Reports.lines: with transaction: true, the method must return a promise',
-    ]);
-  });
-
-  it.each([
-    ['a stream', () => Readable.from(['row'])],
-    ['an Observable', () => of(1)],
-  ])('is rolled back if its promise resolves with %s', async (_name, result) => {
-    @Injectable()
-    class Reports {
-      @Locked('report', { transaction: true })
-      async read(): Promise<unknown> {
-        return result();
-      }
-    }
-    const app = await startApp({ imports, providers: [Reports] });
-    await expect(app.get(Reports).read()).rejects.toBeInstanceOf(LockConfigError);
-    expect(steps).toEqual(['begin', 'rollback']);
-  });
-});
-
-describe('an object as the option transaction', () => {
-  const transaction = { isolationLevel: 'SERIALIZABLE' } as const;
-
-  it('fails the start without the option transactions', async () => {
-    @Controller()
-    class Orders {
-      @Locked('order', { transaction })
-      async pay(): Promise<void> {}
-
-      @Get()
-      @UseInterceptors(LockInterceptor('orders', { transaction }))
-      async list(): Promise<void> {}
-    }
-    const problems = await getStartupProblems({ imports: [LockModule.forRoot()], controllers: [Orders] });
-    expect(problems.toSorted()).toEqual([
-      expect.stringMatching(/^LockInterceptor in \w+ has transaction: true, but its LockModule has no option/),
-      expect.stringMatching(/^Orders\.pay in \w+ has transaction: true, but its LockModule has no option/),
-    ]);
-  });
-
-  it('fails the start if it has an invalid option', async () => {
-    @Injectable()
-    class Orders {
-      @Locked('order', { transaction: { timeoutMs: 0 } })
-      async pay(): Promise<void> {}
-    }
-    expect(await getStartupProblems({ imports, providers: [Orders] })).toEqual([
-      expect.stringMatching(/^Orders\.pay: timeoutMs must be a whole number/),
-    ]);
-  });
-});
-
-describe('transaction: true without the option transactions', () => {
   @Injectable()
   class Orders {
-    @Locked('order', { transaction: { isolationLevel: 'SERIALIZABLE' } })
-    async pay(work: () => unknown = () => undefined): Promise<string> {
-      await work();
+    @Locked('order')
+    async pay(): Promise<string> {
       return 'paid';
     }
   }
 
-  it('fails the start with an error that shows fence()', async () => {
-    expect(await getStartupProblems({ imports: [LockModule.forRoot()], providers: [Orders] })).toEqual([
-      expect.stringMatching(/^Orders\.pay .*fromTransactionHost\(txHost\).*await fence\(manager\)/),
-    ]);
+  it('is refused, and logged once with the name of its method', async () => {
+    const log = new LogCollector();
+    const app = await startApp({ imports, providers: [Orders] }, log);
+    const call = app.get(LockService).run('outer', () => transaction.run(true, () => app.get(Orders).pay()));
+    await expect(call).rejects.toThrow(REFUSAL);
+    expect(await app.get(Orders).pay()).toBe('paid');
+    expect(log.errors).toEqual([expect.stringContaining(`Orders.pay: ${REFUSAL}`)]);
   });
 
-  const build = (...modules: typeof imports) => Test.createTestingModule({ imports: modules, providers: [Orders] });
+  it('is refused and logged by runWithReservation too', async () => {
+    const log = new LogCollector();
+    const locks = (await startApp({ imports }, log)).get(LockService);
+    await locks.reserve('order', { owner: 'ann', ttlMs: 600_000 });
+    const pay = (): Promise<string> => locks.runWithReservation({ key: 'order', owner: 'ann' }, () => 'paid');
+    await expect(transaction.run(true, pay)).rejects.toThrow(REFUSAL);
+    expect(await pay()).toBe('paid');
+    expect(log.errors).toEqual([expect.stringContaining(REFUSAL)]);
+  });
+
+  class Options implements LockModuleOptions {
+    readonly #transaction = transaction;
+
+    isInTransaction(): boolean {
+      return this.#transaction.getStore() === true;
+    }
+  }
 
   it.each([
-    ['TestingBackend', () => build(LockModule.forRoot({ backend: new TestingBackend() }))],
-    [
-      'NoopLockService',
-      () => build(LockModule.forRoot()).overrideProvider(LockService).useValue(new NoopLockService()),
-    ],
-    [
-      'a mock of LockService',
-      () => build(LockModule.forRoot()).overrideProvider(LockService).useValue({ run: jest.fn() }),
-    ],
-    ['useMocker', () => build().useMocker(() => ({ run: jest.fn() }))],
-  ])('just runs the body with %s', async (_name, createBuilder) => {
-    const module = await (await createBuilder().compile()).init();
-    expect(await module.get(Orders).pay()).toBe('paid');
-    await module.close();
+    ['forRoot', () => LockModule.forRoot(new Options())],
+    ['forRootAsync', () => LockModule.forRootAsync({ useFactory: () => new Options() })],
+  ])('is refused and logged if isInTransaction is a method of the options of %s', async (_name, createModule) => {
+    const log = new LogCollector();
+    const orders = (await startApp({ imports: [createModule()], providers: [Orders] }, log)).get(Orders);
+    await expect(transaction.run(true, () => orders.pay())).rejects.toThrow(REFUSAL);
+    expect(await orders.pay()).toBe('paid');
+    expect(log.errors).toEqual([expect.stringContaining(REFUSAL)]);
   });
 
-  it('fails with TestingBackend if the lock is lost, as a transaction would', async () => {
-    const backend = new TestingBackend();
-    const app = await startApp({ imports: [LockModule.forRoot({ backend })], providers: [Orders] });
-    await expect(app.get(Orders).pay(() => backend.revoke('order'))).rejects.toMatchObject({ code: 'LOCK_LOST' });
+  it('is refused if isInTransaction is a method of the options of LockManager', async () => {
+    const locks = new LockManager(Object.assign(new Options(), { backend: new MemoryBackend() }));
+    const pay = (): Promise<string> => locks.run('order', () => 'paid');
+    await expect(transaction.run(true, pay)).rejects.toThrow(REFUSAL);
+    expect(await pay()).toBe('paid');
   });
+});
+
+it('the options transaction and transactions fail the start, because the package opens no transaction', async () => {
+  const options: object = { transaction: true };
+
+  @Injectable()
+  class Orders {
+    @Locked('order', options)
+    async pay(): Promise<void> {}
+  }
+  expect(await getStartupProblems({ imports, providers: [Orders] })).toEqual([
+    expect.stringMatching(/^Orders\.pay: unknown option "transaction"/),
+  ]);
+  expect(() => LockInterceptor('order', options)).toThrow('unknown option "transaction"');
+  const start = async () => startApp({ imports: [LockModule.forRoot({ transactions: {} } as never)] });
+  await expect(start()).rejects.toThrow('unknown option "transactions"');
 });
 
 describe('the method emit of EventEmitter2', () => {
@@ -254,49 +195,5 @@ describe('a decorator above @Locked', () => {
     }
     expect(await warnedFor(Wallet, dataSource)).toEqual(['twice', 'between', 'inherited']);
     expect(await warnedFor(Wallet)).toEqual([]);
-  });
-});
-
-describe('LockInterceptor with transaction: true', () => {
-  @Controller()
-  @UseInterceptors(LockInterceptor('orders', { transaction: true }))
-  class OrderController {
-    @Get('done')
-    async done(): Promise<string> {
-      steps.push('done');
-      return 'done';
-    }
-
-    @Get('fails')
-    async fails(): Promise<string> {
-      throw new Error('out of stock');
-    }
-  }
-
-  it('commits after the handler, and rolls back if it fails', async () => {
-    const client = await startHttpApp({ imports, controllers: [OrderController] });
-    expect(await (await client('/done')).text()).toBe('done');
-    expect((await client('/fails')).status).toBe(500);
-    expect(steps).toEqual(['begin', 'done', 'commit', 'begin', 'rollback']);
-  });
-
-  it('fails the start without the option transactions', async () => {
-    expect(await getStartupProblems({ imports: [LockModule.forRoot()], controllers: [OrderController] })).toEqual([
-      expect.stringMatching(/^LockInterceptor in \w+ has transaction: true, but its LockModule has no option/),
-    ]);
-  });
-
-  it('sends what the Observable of onBusy emits', async () => {
-    @Controller()
-    class RateController {
-      @Get()
-      @UseInterceptors(LockInterceptor('rates', { transaction: true, onBusy: () => of('cached') }))
-      async read(): Promise<string> {
-        return 'computed';
-      }
-    }
-    const client = await startHttpApp({ imports, controllers: [RateController] });
-    await client.app.get(LockService).acquire('rates');
-    expect(await (await client('/')).text()).toBe('cached');
   });
 });

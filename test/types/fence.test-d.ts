@@ -15,10 +15,15 @@ export async function fenceWith(
   clients: { readonly pg: PoolClient; readonly mysql2: Connection; readonly typeorm: EntityManager },
 ): Promise<void> {
   const { pg, mysql2, typeorm } = clients;
-  await fence(lock, (sql, values) => pg.query(sql, values));
-  await fence(lock, (sql, values) => mysql2.query(sql, values), { dialect: 'mysql' });
-  await fence(lock, (sql, values) => mysql2.execute(sql, values), { dialect: 'mysql' });
-  await fence(lock, (sql, values) => typeorm.query(sql, values));
+  await fence({ dialect: 'postgres', query: (sql, values) => pg.query(sql, values) });
+  await fence({ dialect: 'mysql', query: (sql, values) => mysql2.query(sql, values) }, { lock });
+  await fence({ dialect: 'postgres', query: (sql, values) => typeorm.query(sql, values) });
+  // @ts-expect-error: the dialect is required
+  await fence({ query: async () => [] });
+  // @ts-expect-error: the dialect of MariaDB is 'mysql'
+  await fence({ dialect: 'mariadb', query: async () => [] });
+  // @ts-expect-error: the lock is an option
+  await fence(lock, async () => []);
 }
 
 export async function fenceTransactions(

@@ -23,7 +23,7 @@ import type { LockDashboardExtras, LockDashboardOptions } from 'nestjs-locked/da
 import type { LockTelemetryOptions } from 'nestjs-locked/opentelemetry';
 import type { RedisBackendOptions } from 'nestjs-locked/redis';
 import type { LockPingCheckSettings } from 'nestjs-locked/terminus';
-import type { FencedTransactionsOptions, FenceOptions } from 'nestjs-locked/transactions';
+import type { MongoFenceOptions, SqlFenceOptions } from 'nestjs-locked/transactions';
 import type { ZooKeeperBackendOptions } from 'nestjs-locked/zookeeper';
 
 declare const config: { readonly waitMs?: number };
@@ -63,8 +63,8 @@ export type Accepted = [
   None<Refusing<SharedMemorySize>>,
   None<Refusing<RedisBackendOptions>>,
   None<Refusing<ZooKeeperBackendOptions>>,
-  None<Refusing<FenceOptions>>,
-  None<Refusing<FencedTransactionsOptions>>,
+  None<Refusing<SqlFenceOptions>>,
+  None<Refusing<MongoFenceOptions>>,
   None<Refusing<LockDashboardOptions>>,
   None<Refusing<LockDashboardExtras>>,
   None<Refusing<LockTelemetryOptions>>,

@@ -4,25 +4,24 @@ import { type TransactionalAdapterDrizzleOrm } from '@nestjs-cls/transactional-a
 import { type TransactionalAdapterMongoose } from '@nestjs-cls/transactional-adapter-mongoose';
 import { type NodePgDatabase } from 'drizzle-orm/node-postgres';
 import { type Connection } from 'mongoose';
-import { type LockService, type TransactionRunner } from 'nestjs-locked';
-import { fromTransactionHost } from 'nestjs-locked/transactions';
-import { type DataSource } from 'typeorm';
+import { LockModule, type LockService } from 'nestjs-locked';
+import { fence } from 'nestjs-locked/transactions';
 
-declare const dataSource: DataSource;
 declare const plainHost: TransactionHost;
-declare const drizzleHost: TransactionHost<TransactionalAdapterDrizzleOrm<NodePgDatabase>>;
-declare const mongooseHost: TransactionHost<TransactionalAdapterMongoose>;
+// With `exactOptionalPropertyTypes`, the adapters' `defaultTxOptions` would give `tx` the type `never`.
+declare const drizzleHost: TransactionHost<Omit<TransactionalAdapterDrizzleOrm<NodePgDatabase>, 'defaultTxOptions'>>;
+declare const mongooseHost: TransactionHost<Omit<TransactionalAdapterMongoose, 'defaultTxOptions'>>;
 declare const connection: Connection;
 declare const locks: LockService;
 
-fromTransactionHost(plainHost) satisfies TransactionRunner;
-fromTransactionHost(drizzleHost, { createTable: true, retries: 1 });
-fromTransactionHost(mongooseHost, { database: connection, insideTransaction: 'warn' });
-// @ts-expect-error An ORM is no host.
-fromTransactionHost(dataSource);
-// @ts-expect-error The host provides the queries.
-fromTransactionHost(drizzleHost, { query: async () => [] });
+void fence(drizzleHost.tx);
+// Outside of a transaction, the session of this adapter is null.
+void fence(mongooseHost.tx, { database: connection });
+// @ts-expect-error A host is no transaction.
+void fence(drizzleHost);
 
-void locks.run('a', { transaction: { isolationLevel: 'SERIALIZABLE', timeoutMs: 10_000 } }, () => 0);
-// @ts-expect-error The isolation level is written as in SQL.
-void locks.run('a', { transaction: { isolationLevel: 'Serializable' } }, () => 0);
+LockModule.forRoot({ isInTransaction: () => plainHost.isTransactionActive() });
+// @ts-expect-error The function must not be async.
+LockModule.forRoot({ isInTransaction: async () => plainHost.isTransactionActive() });
+// @ts-expect-error The package opens no transaction.
+void locks.run('a', { transaction: true }, () => 0);

@@ -13,10 +13,14 @@ export interface LockInternals {
   readonly isReentered: boolean;
   /** Whether the lock comes from `TestingBackend`, `NoopLockService` or the substitute for a mock. */
   readonly isFromTestDouble: boolean;
+  /** An object that is the same for all locks of one lock manager. */
+  readonly runtime: object;
   /** The error that says why the lock was lost, or undefined if it was not lost. */
   readonly loss: LockLostError | undefined;
   /** Returns how many callers may hold one of the lock's keys at the same time, in this lock's mode. */
   getMaxHolders(key: string): number;
+  /** Returns the lock that has acquired one of this lock's keys. It is the same for all nested calls for that key. */
+  getOriginalLock(key: string): LockInternals;
   /** Renews the lease now. Resolves when the renewal has succeeded, failed or timed out. */
   renewAndWait(): Promise<void>;
   /**

@@ -10,6 +10,9 @@ export const MAX_KEY_BYTES = 1024;
  */
 export const INTERNAL_KEY_PREFIX = 'nestjs-locked:';
 
+/** The start of the key of a job's tick. Each tick has another key. */
+export const TICK_KEY_PREFIX = `${INTERNAL_KEY_PREFIX}tick:`;
+
 /**
  * Validates the keys of one call, removes duplicates and sorts them. All calls acquire their keys in this order, which
  * prevents deadlocks between them.

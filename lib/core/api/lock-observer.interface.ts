@@ -17,7 +17,7 @@ export interface Loss extends LossDetails {
  * | `refused`   | has got or found no reservation, or was aborted before it began                             |
  * | `aborted`   | has stopped waiting, because its signal has aborted                                         |
  * | `rejected`  | has thrown an error instead of getting its lock                                             |
- * | `failed`    | has got its lock, but its transaction has not begun, or this package has refused some work  |
+ * | `failed`    | has got its lock, but its code has not begun, or this package has refused some work         |
  * | `lost`      | has lost its lock. Its body may still be running                                            |
  */
 export type CallResult =

@@ -1,6 +1,5 @@
 import type { LockBackend } from '../contract/lock-backend.interface.js';
 import type { LockMode } from '../contract/lock-mode.js';
-import type { Lock } from './lock.interface.js';
 
 /** Options of other lock packages, which are refused. The compiler prints each type, which serves as the advice. */
 export interface ForeignOptions {
@@ -76,50 +75,6 @@ export interface RunOptions extends AcquireOptions {
    *   does not await, such as an event listener.
    */
   readonly reentrant?: boolean | 'wait' | undefined;
-  /**
-   * Runs the code in a fenced transaction of the library that the module's `transactions` option names, in place of
-   * that library's `@Transactional()`. The lock is acquired before the transaction begins, and released after the
-   * commit. A query that does not use the library's transaction is neither rolled back nor fenced. If the lock is lost,
-   * the transaction is rolled back when the code ends, and the call fails with LockLostError, regardless of `onLost`.
-   * Pass an object instead of `true` to set options of the transaction. Default: false.
-   */
-  readonly transaction?: boolean | TransactionOptions | undefined;
-}
-
-/** The isolation level of an SQL transaction. */
-export type IsolationLevel = 'READ COMMITTED' | 'REPEATABLE READ' | 'SERIALIZABLE';
-
-/** Options of the transaction of one call. The call fails with LockConfigError if its ORM does not have an option. */
-export interface TransactionOptions {
-  /** The isolation level, for SQL databases. Default: that of the ORM or of the database. */
-  readonly isolationLevel?: IsolationLevel | undefined;
-  /**
-   * How long the transaction may be open before Prisma rolls it back, in milliseconds. Only for Prisma. Default:
-   * `transactionOptions.timeout` of the client, whose default is 5000.
-   */
-  readonly timeoutMs?: number | undefined;
-}
-
-/**
- * Runs locked code in a database transaction. `fromTransactionHost` from `nestjs-locked/transactions` creates one. A
- * minor version can add members to this interface, so do not rely on an implementation of your own.
- */
-export interface TransactionRunner {
-  /**
-   * Called before code acquires a key that it does not already hold.
-   *
-   * @throws LockConfigError if the code is inside an open transaction, because the lock would be released before the
-   * commit.
-   */
-  assertNotInTransaction(key: string): void;
-  /**
-   * Runs `body` in a transaction. The transaction is committed before the returned promise resolves, and is rolled back
-   * if the promise rejects. If the caller already holds the lock, `body` joins the transaction of that lock.
-   *
-   * @throws LockConfigError if it is called inside a transaction that was not opened for this lock, or if it cannot
-   * follow an option.
-   */
-  run<T>(lock: Lock, body: () => Promise<T>, options?: TransactionOptions): Promise<T>;
 }
 
 /** Options of a LockManager. All durations are in milliseconds. */
@@ -165,11 +120,11 @@ export interface LockManagerOptions {
    */
   readonly diagnostics?: boolean | undefined;
   /**
-   * Runs the transactions of calls with `transaction: true`, and rejects calls that request a lock inside an open
-   * transaction. Pass `fromTransactionHost(txHost)` from `nestjs-locked/transactions`. `fence()` does not need this
-   * option. Default: none.
+   * Returns whether the calling code is inside an open transaction, such as `() => txHost.isTransactionActive()`. A
+   * call for a key that the code does not already hold then fails with LockConfigError, because its lock would be
+   * released before the commit. LockModule also logs that error. `fence()` does not need this option. Default: none.
    */
-  readonly transactions?: TransactionRunner | undefined;
+  readonly isInTransaction?: (() => boolean) | undefined;
   /** The name of this lock manager in events. LockModule sets it to the name of its service. Default: `'default'`. */
   readonly name?: string | undefined;
 }

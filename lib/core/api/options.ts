@@ -3,9 +3,9 @@ import {
   BOOLEAN_RULE,
   createInvalidOptionError,
   createMillisecondsRule,
+  FUNCTION_RULE,
   hasMethod,
   isIntegerInRange,
-  isNestedOptions,
   isNumberInRange,
   isObject,
   NON_EMPTY_STRING_RULE,
@@ -15,14 +15,7 @@ import {
   validateOptions,
 } from '../../utils/validate-options.js';
 import { MAX_HAND_OFFS } from '../contract/fencing-token.js';
-import type {
-  AcquireOptions,
-  IsolationLevel,
-  LockManagerOptions,
-  RunOptions,
-  TransactionOptions,
-  TransactionRunner,
-} from './lock-options.interface.js';
+import type { AcquireOptions, LockManagerOptions, RunOptions } from './lock-options.interface.js';
 import { type ProcessInfoEncoder, createProcessInfoEncoder } from './process-info.js';
 
 /** Makes all properties required, and removes undefined from their types. */
@@ -30,10 +23,10 @@ type Resolved<T> = { readonly [K in keyof T]-?: Exclude<T[K], undefined> };
 
 /** The validated options of a lock manager, with all defaults applied. */
 export interface ResolvedManagerOptions extends Resolved<
-  Omit<LockManagerOptions, 'backend' | 'application' | 'diagnostics' | 'transactions'>
+  Omit<LockManagerOptions, 'backend' | 'application' | 'diagnostics' | 'isInTransaction'>
 > {
   readonly encodeProcessInfo: ProcessInfoEncoder;
-  readonly transactions: TransactionRunner | undefined;
+  readonly isInTransaction: LockManagerOptions['isInTransaction'];
 }
 
 /** The validated options of one call, with all defaults applied. */
@@ -66,16 +59,6 @@ const MAX_HOLDER_LIMIT = 2 ** 31 - 1;
 export const DURATION_RULE: OptionRule = ['a number of milliseconds, 0 or more', (value) => isNumberInRange(value, 0)];
 const LEASE_RULE = createMillisecondsRule(MIN_LEASE_MS, MAX_LEASE_MS);
 
-/** The isolation levels, from the weakest to the strictest. */
-const ISOLATION_LEVELS: readonly IsolationLevel[] = ['READ COMMITTED', 'REPEATABLE READ', 'SERIALIZABLE'];
-
-const TRANSACTION_OPTION_RULES: Record<keyof TransactionOptions, OptionRule> = {
-  isolationLevel: [
-    `'READ COMMITTED', 'REPEATABLE READ' or 'SERIALIZABLE'`,
-    (value) => ISOLATION_LEVELS.some((level) => level === value),
-  ],
-  timeoutMs: [`a whole number from 1 to ${MAX_LEASE_MS}`, (value) => isIntegerInRange(value, 1, MAX_LEASE_MS)],
-};
 const ACQUIRE_OPTION_RULES: Record<keyof AcquireOptions, OptionRule> = {
   mode: [`'exclusive', 'shared' or { limit: n } with a whole number n`, isMode],
   waitMs: DURATION_RULE,
@@ -90,10 +73,6 @@ export const RUN_OPTION_RULES: Record<keyof RunOptions, OptionRule> = {
   minHoldMs: createMillisecondsRule(0, MAX_LEASE_MS),
   onLost: [`'throw' or 'ignore'`, (value) => value === 'throw' || value === 'ignore'],
   reentrant: [`true, false or 'wait'`, (value) => typeof value === 'boolean' || value === 'wait'],
-  transaction: [
-    'true, false or an object with options',
-    (value) => typeof value === 'boolean' || isNestedOptions(value, TRANSACTION_OPTION_RULES),
-  ],
 };
 export const MANAGER_OPTION_RULES: Record<keyof LockManagerOptions, OptionRule> = {
   backend: requireOption(['a LockBackend, such as new MemoryBackend()', (value) => hasMethod(value, 'claim')]),
@@ -104,7 +83,7 @@ export const MANAGER_OPTION_RULES: Record<keyof LockManagerOptions, OptionRule> 
   drainMs: DURATION_RULE,
   application: STRING_RULE,
   diagnostics: BOOLEAN_RULE,
-  transactions: ['the result of fromTransactionHost()', (value) => hasMethod(value, 'run')],
+  isInTransaction: FUNCTION_RULE,
   name: NON_EMPTY_STRING_RULE,
 };
 
@@ -125,9 +104,10 @@ export function resolveManagerOptions(options: LockManagerOptions): ResolvedMana
   validateOptions(options, MANAGER_OPTION_RULES);
   const { leaseMs = 10_000, waitMs = DEFAULT_WAIT_MS, drainMs = 10_000 } = options;
   const { maxLocalHandOffs = 16, maxWaiters = 10_000 } = options;
-  const { application, diagnostics = true, transactions, name = 'default' } = options;
+  const { application, diagnostics = true, name = 'default' } = options;
+  const isInTransaction = options.isInTransaction?.bind(options);
   const encodeProcessInfo = diagnostics ? createProcessInfoEncoder(application) : () => undefined;
-  return { leaseMs, waitMs, maxLocalHandOffs, maxWaiters, drainMs, encodeProcessInfo, transactions, name };
+  return { leaseMs, waitMs, maxLocalHandOffs, maxWaiters, drainMs, encodeProcessInfo, isInTransaction, name };
 }
 
 /**
@@ -144,7 +124,7 @@ export function resolveLockRequest(
   validateOptions(options, hasBody ? RUN_OPTION_RULES : ACQUIRE_OPTION_RULES);
   const { leaseMs = defaults.leaseMs, waitMs = defaults.waitMs, backendTimeoutMs = 1_000 } = options;
   const { minHoldMs = 0, maxHoldMs = Infinity, mode = 'exclusive', signal, operation } = options;
-  const { onLost = 'throw', reentrant = false, transaction = false } = options;
+  const { onLost = 'throw', reentrant = false } = options;
   if (minHoldMs > maxHoldMs)
     throw createInvalidOptionError('minHoldMs', minHoldMs, `at most maxHoldMs, which is ${maxHoldMs}`);
   return {
@@ -156,10 +136,8 @@ export function resolveLockRequest(
     maxHoldMs,
     signal,
     operation,
-    // A transaction checks the lock before its commit, so a loss after that check does not fail the call.
-    onLost: transaction ? 'ignore' : onLost,
+    onLost,
     reentrant,
-    transaction,
     hasBody,
     isLeader: IS_LEADER in options,
     process: defaults.encodeProcessInfo(operation),

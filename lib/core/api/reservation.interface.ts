@@ -29,7 +29,7 @@ export interface ReserveOptions extends ExtendReservationOptions {
 /** Options of `runWithReservation`. Those that `run` has too have the same meaning. */
 export interface ReservationRunOptions extends Pick<
   RunOptions,
-  'leaseMs' | 'maxHoldMs' | 'backendTimeoutMs' | 'signal' | 'operation' | 'onLost' | 'transaction'
+  'leaseMs' | 'maxHoldMs' | 'backendTimeoutMs' | 'signal' | 'operation' | 'onLost'
 > {
   /**
    * How long the call waits for `additionalKeys`, and for other calls under the same reservations, in milliseconds. It
@@ -38,7 +38,7 @@ export interface ReservationRunOptions extends Pick<
   readonly waitMs?: number | undefined;
   /**
    * Keys without a reservation that the call locks too, such as the wallet that pays for reserved seats. They are part
-   * of the same lock, so `transaction: true` fences them too. Default: none.
+   * of the same lock, so `fence()` covers them too. Default: none.
    */
   readonly additionalKeys?: LockKeys | undefined;
 }

@@ -4,8 +4,7 @@ import type { LockBackend } from './lock-backend.interface.js';
 const TEST_DOUBLE = Symbol.for('nestjs-locked:test-double');
 
 /**
- * Marks the backend of one of this package's test doubles. Under its locks, `fence` accepts a mocked transaction, and
- * `transaction: true` needs no database.
+ * Marks the backend of one of this package's test doubles. Under its locks, `fence` accepts a mocked transaction.
  */
 export function markAsTestDouble<Backend extends LockBackend>(backend: Backend): Backend {
   return Object.defineProperty(backend, TEST_DOUBLE, { value: true });

@@ -38,7 +38,11 @@ export class CompositeLockHandle extends LockHandle {
   }
 
   getMaxHolders(key: string): number {
-    return this.parts.find((part) => part.keys.includes(key))!.getMaxHolders(key);
+    return this.getOriginalLock(key).getMaxHolders(key);
+  }
+
+  override getOriginalLock(key: string): LockHandle {
+    return this.parts.find((part) => part.keys.includes(key))!.getOriginalLock(key);
   }
 
   override createEarlyLossError(): LockError {

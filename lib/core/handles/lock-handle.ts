@@ -41,7 +41,7 @@ export abstract class LockHandle implements Lock, LockInternals {
   /** The call that has got this lock. A part of a CompositeLockHandle has none, nor has the term of a leader. */
   private call: TrackedCall | undefined = undefined;
 
-  constructor(protected readonly runtime: Runtime) {}
+  constructor(readonly runtime: Runtime) {}
 
   abstract getMaxHolders(key: string): number;
   abstract renewAndWait(): Promise<void>;
@@ -118,6 +118,10 @@ export abstract class LockHandle implements Lock, LockInternals {
   /** Whether the lock is lost or finished. */
   private get hasEnded(): boolean {
     return this.lossError !== undefined || this.isFinished;
+  }
+
+  getOriginalLock(_key: string): LockHandle {
+    return this;
   }
 
   /** Like `remainingMs`, but does not drop to 0 on `release`, because a nested call may retain the lock. */

@@ -46,7 +46,7 @@ const TTL_RULE = requireOption([
 const KEYS_RULE: OptionRule = ['a key or a list of keys', (value) => typeof value === 'string' || Array.isArray(value)];
 const OWNER_RULE: OptionRule = [`a well-formed string of 1 to ${MAX_OWNER_BYTES} bytes`, isOwner];
 
-const { backendTimeoutMs, operation, leaseMs, maxHoldMs, signal, onLost, transaction, waitMs } = RUN_OPTION_RULES;
+const { backendTimeoutMs, operation, leaseMs, maxHoldMs, signal, onLost, waitMs } = RUN_OPTION_RULES;
 const OPTION_RULES = {
   reserve: { ttlMs: TTL_RULE, owner: OWNER_RULE, timeoutMs: DURATION_RULE, operation },
   extend: { ttlMs: TTL_RULE, timeoutMs: DURATION_RULE, operation },
@@ -58,7 +58,6 @@ const OPTION_RULES = {
     signal,
     operation,
     onLost,
-    transaction,
     waitMs,
     additionalKeys: KEYS_RULE,
   },

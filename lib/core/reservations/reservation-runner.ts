@@ -2,14 +2,13 @@ import { LockConfigError } from '../../errors/lock-config.error.js';
 import { LockNotAcquiredError } from '../../errors/lock-not-acquired.error.js';
 import { LockReentrancyError } from '../../errors/lock-reentrancy.error.js';
 import { isLockError } from '../../errors/lock.error.js';
-import { quote } from '../../errors/messages.js';
 import { getRetryDelayMs } from '../../utils/backoff.js';
-import { isSameProvider } from '../../utils/provider-map.js';
 import { retry } from '../../utils/retry.js';
-import type { RunOptions, TransactionRunner } from '../api/lock-options.interface.js';
-import type { Body, Lock } from '../api/lock.interface.js';
+import type { LockManagerOptions, RunOptions } from '../api/lock-options.interface.js';
+import type { Body } from '../api/lock.interface.js';
 import type { LockRequest } from '../api/options.js';
 import type { ReservationRunOptions, ReservationTargets } from '../api/reservation.interface.js';
+import { assertNotInTransaction } from '../api/assert-not-in-transaction.js';
 import { lockContextStorage } from '../handles/lock-context.js';
 import type { LockHandle } from '../handles/lock-handle.js';
 import { createClosedError, type Lifecycle } from '../queue/lifecycle.js';
@@ -37,9 +36,6 @@ export interface LockSteps {
 
 export type RequestAdapter = (key: string, request: LockRequest) => LockRequest;
 
-/** The locks of `runWithReservation` calls. */
-const reservedLocks = new WeakSet<Lock>();
-
 /**
  * Implements `LockManager.runWithReservation`. A call waits only for its ordinary keys, which it takes first. It then
  * tries the reserved keys without waiting, and releases everything before it retries, so it cannot deadlock.
@@ -48,7 +44,7 @@ export class ReservationRunner {
   constructor(
     private readonly runtime: Runtime,
     private readonly lifecycle: Lifecycle,
-    private readonly transactions: TransactionRunner | undefined,
+    private readonly isInTransaction: LockManagerOptions['isInTransaction'],
     private readonly steps: LockSteps,
   ) {}
 
@@ -60,18 +56,14 @@ export class ReservationRunner {
       const run = resolveRun(targets, options);
       const request = this.steps.resolveOptions(run.runOptions);
       const keys = [...run.otherKeys, ...run.targets.map(({ key }) => key)].toSorted();
-      this.assertCanNest(keys, request);
-      return this.steps.acquireAndRun(keys, request, body, async () => {
-        const lock = await this.acquire(run, request);
-        reservedLocks.add(lock);
-        return lock;
-      });
+      this.assertCanNest(keys);
+      return this.steps.acquireAndRun(keys, request, body, () => this.acquire(run, request));
     } catch (error) {
       return Promise.reject(TrackedCall.withoutRequest(this.runtime, options).reject(error));
     }
   }
 
-  private assertCanNest(keys: readonly string[], { transaction }: LockRequest): void {
+  private assertCanNest(keys: readonly string[]): void {
     const context = lockContextStorage.getStore();
     for (const key of keys) {
       if (context?.findLock(this.runtime.backend, key) !== undefined) {
@@ -80,15 +72,7 @@ export class ReservationRunner {
           'runWithReservation locks this key itself. Remove the outer lock, or use run with reentrant: true here.',
         );
       }
-      this.transactions?.assertNotInTransaction(key);
-    }
-    for (const { backend, lock } of transaction ? (context?.walkOutward() ?? []) : []) {
-      if (lock === undefined || !isSameProvider(backend, this.runtime.backend) || !reservedLocks.has(lock)) continue;
-      throw new LockConfigError(
-        'The transaction of this runWithReservation call would not fence the outer one, which holds ' +
-          `${quote(lock.key)}. Pass all reservations to a single call, in one list.`,
-        lock.key,
-      );
+      assertNotInTransaction(this.isInTransaction, key);
     }
   }
 

@@ -6,7 +6,7 @@ import type { LockBackend } from '../../core/contract/lock-backend.interface.js'
 import type { RecordStore } from '../../core/contract/record-store.interface.js';
 import type { LockManager } from '../../core/lock-manager.js';
 import { LockConfigError } from '../../errors/lock-config.error.js';
-import type { FenceQuery } from '../transactions/sql-fence.js';
+import type { SqlTransaction } from '../transactions/index.js';
 import type { Target } from './open-backend.js';
 
 export interface CheckResult {
@@ -19,7 +19,7 @@ export interface CheckResult {
 }
 
 interface SqlConnection {
-  readonly query: FenceQuery;
+  readonly query: SqlTransaction['query'];
   end(): Promise<void>;
 }
 
@@ -97,7 +97,7 @@ async function checkFenceTable(lock: Lock, dialect: 'postgres' | 'mysql', url: s
   const { query, end } = await (dialect === 'postgres' ? connectToPostgres(url) : connectToMysql(url));
   try {
     await query('BEGIN', []);
-    await fence(lock, query, { dialect, table });
+    await fence({ dialect, query }, { lock, table });
     await query('ROLLBACK', []);
   } finally {
     await end();

@@ -1,14 +1,16 @@
-/** The kinds of database errors that are handled, with their codes in PostgreSQL, MySQL, MariaDB and Prisma. */
+/** The kinds of errors that are handled, with their codes in PostgreSQL, MySQL, MariaDB, MongoDB and Prisma. */
 const ERROR_CODES = {
-  /** The transaction was rolled back because of a serialization failure or a deadlock. */
-  conflict: ['40001', '40P01', 'ER_LOCK_DEADLOCK', 'ER_CHECKREAD', 'P2034', '1213', '1020'],
+  /** A statement has waited too long for a row. */
+  lockTimeout: ['55P03', 'ER_LOCK_WAIT_TIMEOUT', '1205'],
+  /** Another transaction of MongoDB has written the document. */
+  writeConflict: [112],
   missingTable: ['42P01', 'ER_NO_SUCH_TABLE', '1146'],
-  /** The user may not create or use the table. PostgreSQL reports 3F000 if the user cannot even use the schema. */
+  /** The user may not use the table. PostgreSQL reports 3F000 if the user cannot even use the schema. */
   denied: ['42501', '3F000', 'ER_TABLEACCESS_DENIED_ERROR', 'ER_DBACCESS_DENIED_ERROR', '1142', '1044'],
-  /** An earlier statement has failed, so PostgreSQL rejects all statements until the end of the transaction. */
-  aborted: ['25P02'],
-  /** A statement that needs a transaction was sent to PostgreSQL outside of one. */
-  noTransaction: ['25P01'],
+  /** A statement that needs a transaction was sent outside of one. */
+  noTransaction: ['25P01', 'ER_SP_DOES_NOT_EXIST', '1305'],
+  /** SQLite has refused a setting because a transaction is open. */
+  inTransaction: [],
   /** A column or the primary key is missing, a column has another type, or the table has further constraints. */
   changedTable: [
     ...['42703', '42P10', '42804', '42846', '42883', '22001', '22003', '22P02', '23502', '23505', '55000'],
@@ -21,6 +23,7 @@ const ERROR_CODES = {
 /** The messages of SQLite, whose errors have no codes of their own. All clients preserve these fragments. */
 const SQLITE_MESSAGES: Partial<Record<keyof typeof ERROR_CODES, RegExp>> = {
   missingTable: /no such table: /,
+  inTransaction: /may not be changed inside a transaction/,
   changedTable: /no such column: |has no column named |ON CONFLICT clause does not match|constraint failed: /,
 };
 
@@ -49,7 +52,7 @@ function getErrorCode({ code, message }: ErrorLike): unknown {
 }
 
 /** Returns the error and all of its causes, because clients and ORMs wrap the error of the database. */
-export function getCauseChain(error: unknown): ErrorLike[] {
+function getCauseChain(error: unknown): ErrorLike[] {
   const causes = new Set<ErrorLike>();
   // Do not use `instanceof Error`, because in Jest the errors of Node's own modules come from another realm.
   for (let current = error; typeof current === 'object' && current !== null && !causes.has(current);) {

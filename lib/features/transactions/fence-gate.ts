@@ -1,43 +1,57 @@
 import { INTERNALS } from '../../core/api/internals.js';
 import type { Lock } from '../../core/api/lock.interface.js';
-import { Deferred } from './deferred.js';
+import { confirmLock } from './confirm-lock.js';
 
 /**
- * Lets one connection for each key wait at the fence. If a transaction hangs in another process, each later holder
- * waits for it in the database, and stays there when it loses its lock. Without the gate, they would take the pool.
+ * Lets one statement for each key wait in the database. If a transaction hangs, each later holder waits for it, and a
+ * statement stays there when its lock is lost. Without the gate, these holders would take the pool. At the gate, they
+ * fail as soon as their lock ends, which frees their connection.
  *
  * @internal
  */
 export class FenceGate {
+  private static readonly gates = new WeakMap<object, FenceGate>();
   /** For each key whose statement may be waiting, the functions that wake the next callers. */
   private readonly waiters = new Map<string, Set<() => void>>();
 
-  /**
-   * Waits until no statement waits for a key of this lock. Call the result when your own statement has ended.
-   *
-   * @throws LockLostError if the lock is lost first.
-   */
-  async enter(lock: Lock): Promise<() => void> {
-    for (let waiters = this.findWaiters(lock); waiters !== undefined; waiters = this.findWaiters(lock)) {
-      const turn = new Deferred();
-      waiters.add(turn.resolve);
-      const stopListening = lock[INTERNALS].onEnd((loss) => loss && turn.reject(loss));
-      try {
-        await turn.promise;
-      } finally {
-        stopListening();
-        waiters.delete(turn.resolve);
-      }
-    }
-    const ownWaiters = new Set<() => void>();
-    for (const key of lock.keys) this.waiters.set(key, ownWaiters);
-    return () => {
-      for (const key of lock.keys) if (this.waiters.get(key) === ownWaiters) this.waiters.delete(key);
-      for (const wake of ownWaiters) wake();
-    };
+  /** Returns the gate of a lock's manager. The equal keys of another manager may protect another database. */
+  static of({ [INTERNALS]: { runtime } }: Lock): FenceGate {
+    const gate = this.gates.get(runtime) ?? new FenceGate();
+    this.gates.set(runtime, gate);
+    return gate;
   }
 
-  private findWaiters({ keys }: Lock): Set<() => void> | undefined {
+  /**
+   * Runs `work` as soon as no other work runs for one of the keys.
+   *
+   * @throws LockLostError if the lock ends first.
+   */
+  async run<T>(lock: Lock, keys: readonly string[], work: () => Promise<T>): Promise<T> {
+    for (let waiters = this.findWaiters(keys); waiters !== undefined; waiters = this.findWaiters(keys)) {
+      await waitForTurnOrEnd(lock, waiters);
+      await confirmLock(lock);
+    }
+    const ownWaiters = new Set<() => void>();
+    for (const key of keys) this.waiters.set(key, ownWaiters);
+    try {
+      return await work();
+    } finally {
+      for (const key of keys) this.waiters.delete(key);
+      for (const wake of ownWaiters) wake();
+    }
+  }
+
+  private findWaiters(keys: readonly string[]): Set<() => void> | undefined {
     return keys.map((key) => this.waiters.get(key)).find((waiters) => waiters !== undefined);
   }
+}
+
+async function waitForTurnOrEnd(lock: Lock, waiters: Set<() => void>): Promise<void> {
+  let wake = (): void => undefined;
+  const woken = new Promise<void>((resolve) => (wake = resolve));
+  waiters.add(wake);
+  const stopListening = lock[INTERNALS].onEnd(wake);
+  await woken;
+  stopListening();
+  waiters.delete(wake);
 }

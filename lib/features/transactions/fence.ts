@@ -1,5 +1,6 @@
 import { INTERNALS } from '../../core/api/internals.js';
 import { isLock } from '../../core/api/is-lock.js';
+import { TICK_KEY_PREFIX } from '../../core/api/keys.js';
 import type { Lock } from '../../core/api/lock.interface.js';
 import { lockContextStorage } from '../../core/handles/lock-context.js';
 import { LockConfigError } from '../../errors/lock-config.error.js';
@@ -12,13 +13,16 @@ import { confirmLock } from './confirm-lock.js';
 import { fenceMongoSession } from './fence-mongo-session.js';
 import { fenceSqlTransaction } from './fence-sql-transaction.js';
 import type { FenceableTransaction, FenceArguments, MongoFenceOptions, SqlFenceOptions } from './fence.types.js';
-import { OpenTransaction } from './open-transaction.js';
-import { FENCE_OPTION_RULES, type FenceOptions, type FenceQuery, SqlFence } from './sql-fence.js';
+import { DIALECT_RULE } from './sql-dialects.js';
 
 type AnyFenceOptions = SqlFenceOptions & Partial<MongoFenceOptions>;
 
 const LOCK_RULE: OptionRule = ['a lock of LockService', isLock];
-const SQL_RULES: OptionRules<SqlFenceOptions> = { lock: LOCK_RULE, ...FENCE_OPTION_RULES };
+const SQL_RULES: OptionRules<SqlFenceOptions> = {
+  lock: LOCK_RULE,
+  dialect: DIALECT_RULE,
+  table: ['the name of a table', isName],
+};
 const MONGO_RULES: OptionRules<MongoFenceOptions> = {
   lock: LOCK_RULE,
   // A unit test may pass any mock, so the database is checked when it is used.
@@ -26,24 +30,6 @@ const MONGO_RULES: OptionRules<MongoFenceOptions> = {
   collection: ['the name of a collection', isName],
 };
 
-/**
- * Fences a transaction through a function that runs its statements. Use this form with a client that the other form
- * does not know, and with a read lock or a semaphore:
- *
- * ```ts
- * await fence(lock, (sql, values) => transaction.query(sql, values));
- * ```
- *
- * With an exclusive lock, call it as the first statement of the transaction. With a read lock or a semaphore, call it
- * before the transaction begins, and again as the last statement of the transaction. Such transactions then do not wait
- * for each other.
- *
- * @throws LockLostError with the reason `'fenced'` if a later holder has already stored its token. Roll back the
- * transaction in that case.
- * @throws LockConfigError if the table does not exist, or cannot refuse a late transaction, for example because it has
- * no primary key. The message contains the statement that creates it.
- */
-export function fence(lock: Lock, query: FenceQuery, options?: FenceOptions): Promise<void>;
 /**
  * Makes a transaction safe even if its lock is lost. Call it under an exclusive lock, as the first statement of the
  * transaction, and let its error roll the transaction back:
@@ -57,7 +43,11 @@ export function fence(lock: Lock, query: FenceQuery, options?: FenceOptions): Pr
  * `fence` stores the lock's fencing token in a row for the key. From then on, `fence` fails in any transaction with an
  * older token, and the row lock makes transactions for the same key wait for each other. MongoDB does not wait, but
  * fails with a write conflict, after which `withTransaction()` begins again. Fencing costs one statement on PostgreSQL,
- * two on SQLite, and three on MySQL and MongoDB. Source: Martin Kleppmann, "How to do distributed locking" (2016).
+ * two on SQLite and MongoDB, and three on MySQL, where each later fence of the same lock costs five. Source: Martin
+ * Kleppmann, "How to do distributed locking" (2016).
+ *
+ * The fenced transactions of one lock also run one at a time. One that has waited about two seconds for another fails,
+ * because the other may be its caller. A second `fence` in the same transaction does not wait.
  *
  * Only transactions that call `fence` are protected, and only against other holders of the keys of this one lock. An
  * earlier statement of the transaction may have read data from before the commit of the previous holder.
@@ -66,54 +56,43 @@ export function fence(lock: Lock, query: FenceQuery, options?: FenceOptions): Pr
  * skipped, so that a unit test can pass a mock.
  *
  * @param transaction The transaction of TypeORM, Prisma, Drizzle, Kysely, Knex or MikroORM, a connection of `pg` or
- * `mysql2` that has begun one, or a session of MongoDB or Mongoose.
+ * `mysql2` that has begun one, a session of MongoDB or Mongoose, or `{ dialect, query }` for another SQL client.
+ * Some libraries have a session whose type includes null or undefined. These values are refused.
  * @param options Prisma needs `{ dialect }`, and a session needs `{ database }`.
  * @throws LockLostError if the lock has been lost, or if a later holder has already stored its token.
- * @throws LockConfigError if there is no exclusive lock or no open transaction, or if the table or the collection does
- * not exist. `fence` never creates it, and the message contains the migration.
+ * @throws LockConfigError if there is no exclusive lock or no open transaction, if the lock is only that of a job's
+ * tick, or if another transaction of the same lock stays open.
+ * @throws LockConfigError if the table or the collection does not exist, or cannot refuse a late transaction. `fence`
+ * never creates it, and the message contains the migration.
  */
 export function fence<Transaction extends FenceableTransaction>(
-  transaction: Transaction,
+  transaction: Transaction | null | undefined,
   ...options: FenceArguments<Transaction>
 ): Promise<void>;
-export async function fence(
-  target: unknown,
-  queryOrOptions: FenceQuery | AnyFenceOptions = {},
-  options: FenceOptions = {},
-): Promise<void> {
-  if (typeof queryOrOptions === 'function') {
-    if (!isLock(target))
-      throw new LockConfigError('fence(lock, query) needs a lock. With a transaction, write fence(transaction).');
-    return runAndRecordFailure(target, () => fenceWithQuery(target, queryOrOptions, options));
-  }
-  if (isLock(target) || isLock(queryOrOptions))
+export async function fence(transaction: unknown, options: AnyFenceOptions = {}): Promise<void> {
+  if (isLock(transaction) || isLock(options))
     throw new LockConfigError('fence() takes the lock as an option. Write fence(transaction, { lock }).');
-  validateOptions(queryOrOptions, { ...SQL_RULES, ...MONGO_RULES }, 'fence()');
+  validateOptions(options, { ...SQL_RULES, ...MONGO_RULES }, 'fence()');
   // `LockService.current()` would return an outer lock to work that has outlived its own, and so fence another key.
-  const { lock = lockContextStorage.getStore()?.lock } = queryOrOptions;
+  const { lock = lockContextStorage.getStore()?.lock } = options;
   if (lock === undefined) {
     throw new LockConfigError(
       'fence() found no lock. Call it in a @Locked method or in the callback of LockService.run, and await the ' +
         'transaction there. With acquire(), write fence(transaction, { lock }). In a unit test, use NoopLockService.',
     );
   }
-  return runAndRecordFailure(lock, () => fenceTransaction(lock, Object(target), queryOrOptions));
-}
-
-async function fenceWithQuery(lock: Lock, query: FenceQuery, options: FenceOptions): Promise<void> {
-  validateOptions(options, FENCE_OPTION_RULES, 'fence()');
-  assertNotBlocked(lock);
-  const sqlFence = new SqlFence(lock, query, options);
-  await sqlFence.raiseExclusive();
-  await sqlFence.raiseShared();
-  await sqlFence.checkSharedTokensAndLockRows();
+  try {
+    await fenceTransaction(lock, Object(transaction), options);
+  } catch (error) {
+    // The call of the lock counts as failed in the reports, even if its code catches the error.
+    if (isLockError(error)) lock[INTERNALS].recordFailure(error);
+    throw error;
+  }
 }
 
 async function fenceTransaction(lock: Lock, transaction: object, options: AnyFenceOptions): Promise<void> {
-  assertExclusive(lock);
+  assertFenceable(lock);
   await confirmLock(lock);
-  if (OpenTransaction.listCurrent().some((open) => open.isFencedFor(lock, transaction))) return;
-  assertNotBlocked(lock);
   if (isMongoSession(transaction)) {
     validateOptions(options, MONGO_RULES, 'fence() with a session');
     return fenceMongoSession(lock, transaction, options);
@@ -127,39 +106,25 @@ async function fenceTransaction(lock: Lock, transaction: object, options: AnyFen
   throw new LockConfigError(
     'fence() does not recognize this transaction. Pass the transaction object (not a repository) of TypeORM, Prisma, ' +
       'Drizzle on PostgreSQL or MySQL, Kysely, Knex, MikroORM, pg or mysql2, or a session of MongoDB. With another SQL ' +
-      'client, write fence(lock, (sql, values) => …). To pass a mock in a test, take the lock from TestingBackend or ' +
+      'client, write fence({ dialect, query }). To pass a mock in a test, take the lock from TestingBackend or ' +
       'NoopLockService.',
     lock.key,
   );
 }
 
-function assertExclusive(lock: Lock): void {
+function assertFenceable(lock: Lock): void {
+  if (lock.key.startsWith(TICK_KEY_PREFIX)) {
+    throw new LockConfigError(
+      'fence() cannot protect one run of this job from the next, because each tick has a lock of its own. Add ' +
+        '@WithoutOverlapping() to the job (withoutOverlapping: true with JobScheduler), or lock the key of its data.',
+      lock.key,
+    );
+  }
   const sharedKey = lock.keys.find((key) => lock[INTERNALS].getMaxHolders(key) !== 1);
   if (sharedKey === undefined) return;
   throw new LockConfigError(
-    `fence(transaction) needs an exclusive lock, but ${quote(sharedKey)} is a read lock or a semaphore, whose holders ` +
-      'would block each other. Set transaction: true on the lock. Or, on an SQL database, call fence(lock, (sql, ' +
-      'values) => …) twice: before the transaction begins, and as its last statement.',
+    `fence() needs an exclusive lock, but ${quote(sharedKey)} is a read lock or a semaphore. If the code also has an ` +
+      'exclusive lock, make that the innermost one, or write fence(transaction, { lock }). Otherwise remove fence().',
     sharedKey,
   );
-}
-
-function assertNotBlocked(lock: Lock): void {
-  if (!OpenTransaction.listCurrent().some((open) => open.blocksFenceOf(lock))) return;
-  throw new LockConfigError(
-    `Lock ${quote(lock.key)} has transaction: true, which has fenced it already. A second fence in the same database ` +
-      "could wait for that transaction forever. Remove fence(), and use the library's transaction. If the method " +
-      'needs several transactions or databases, remove transaction: true, and call fence() in each transaction.',
-    lock.key,
-  );
-}
-
-/** Makes the call of the lock count as failed in the reports, even if its code catches the error. */
-async function runAndRecordFailure(lock: Lock, work: () => Promise<void>): Promise<void> {
-  try {
-    await work();
-  } catch (error) {
-    if (isLockError(error)) lock[INTERNALS].recordFailure(error);
-    throw error;
-  }
 }

@@ -1,6 +1,24 @@
 // The types name only a few members of each object, so that they need no ORM and fit all of its versions.
 import type { Lock } from '../../core/api/lock.interface.js';
-import type { SqlDialect } from './fence.sql.js';
+
+/** The supported SQL dialects. `'mysql'` covers MySQL and MariaDB. */
+export type SqlDialect = 'postgres' | 'mysql' | 'sqlite';
+
+/**
+ * The open transaction of an SQL client that `fence` does not know, such as Sequelize or postgres.js. To prove that it
+ * is open, `fence` sends one more statement, or two on MySQL.
+ */
+export interface SqlTransaction {
+  /** The kind of database. */
+  readonly dialect: SqlDialect;
+  /**
+   * Runs a statement in the transaction. If the statement has rows, it resolves to an array of them, to an object with
+   * `rows`, or to `[rows, metadata]`. On MySQL, it must not use prepared statements, which cannot set a savepoint.
+   *
+   * @param values The values of the parameters, which are `$1`, `$2` and so on for PostgreSQL, and `?` elsewhere.
+   */
+  readonly query: (sql: string, values: string[]) => PromiseLike<unknown>;
+}
 
 /** An object that has these members. */
 type With<Member extends string> = Readonly<Record<Member, unknown>>;
@@ -8,7 +26,7 @@ type With<Member extends string> = Readonly<Record<Member, unknown>>;
 type PrismaTransaction = With<'$queryRawUnsafe'>;
 type MongoSession = With<'inTransaction' | 'withTransaction'>;
 
-/** An open transaction of TypeORM, Prisma, Drizzle, Kysely, Knex, MikroORM, `pg`, `mysql2`, MongoDB or Mongoose. */
+/** An open transaction of one of the libraries that `fence` knows, or an `SqlTransaction` for any other. */
 export type FenceableTransaction =
   | With<'withRepository' | 'query'> // EntityManager of TypeORM
   | With<'isTransactionActive' | 'query'> // QueryRunner of TypeORM
@@ -19,7 +37,8 @@ export type FenceableTransaction =
   | With<'isInTransaction' | 'getTransactionContext'> // MikroORM
   | With<'escapeIdentifier' | 'query'> // pg
   | With<'beginTransaction' | 'execute' | 'format'> // mysql2
-  | MongoSession;
+  | MongoSession
+  | SqlTransaction;
 
 /** Options of `fence` for a transaction of an SQL database. */
 export interface SqlFenceOptions {

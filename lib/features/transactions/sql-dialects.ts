@@ -1,4 +1,12 @@
-import { DEFAULT_TABLE, type SqlDialect } from './fence.sql.js';
+import type { OptionRule } from '../../utils/validate-options.js';
+import type { SqlDialect } from './fence.types.js';
+import { DEFAULT_TABLE } from './statements.js';
+
+/** @internal */
+export const DIALECT_RULE: OptionRule = [
+  "'postgres', 'mysql' or 'sqlite'",
+  (value) => value === 'postgres' || value === 'mysql' || value === 'sqlite',
+];
 
 /** The names that the ORMs have for the supported databases. */
 const DIALECTS = new Map<unknown, SqlDialect>([

@@ -174,7 +174,7 @@ describe('TypeORM', () => {
 
 /** Runs a schema tool on a new database with all objects of this package, and returns the objects that are left. */
 async function listObjectsAfter(args: readonly string[], table?: string): Promise<string[]> {
-  const url = await createPostgresWallets(postgres, 'read committed', [
+  const url = await createPostgresWallets(postgres, [
     'CREATE SCHEMA locks',
     postgresTableSql(table),
     fenceTableSql('postgres'),

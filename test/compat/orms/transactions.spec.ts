@@ -56,6 +56,7 @@ const ORMS = {
   kysely: '0.29.9',
   postgres: '3.4.11',
   prisma: '7.10.1',
+  sequelize: '6.37.7',
 };
 const OLDER_ORMS = {
   ...DRIVERS_AND_PLUGINS,
@@ -129,13 +130,11 @@ afterAll(async () => {
 type Setup = [name: string, orm: string, modes: string[], Installation, databases: (() => Promise<string>)[]];
 
 const onMySql = [() => createMySqlWallets(mariaDb), () => createMySqlWallets(mySql)];
+const onPostgres = (): Promise<string> => createPostgresWallets(postgres);
+const onSql = [onPostgres, ...onMySql];
 const onMongoDb = [() => createMongoDbWallets(mongoDb)];
 
-describe("transaction: true fences the library's transaction of", () => {
-  // With REPEATABLE READ, PostgreSQL rejects a transaction that has waited at the fence, so `retries` is tested.
-  const onPostgres = (): Promise<string> => createPostgresWallets(postgres, 'repeatable read');
-  const onSql = [onPostgres, ...onMySql];
-
+describe("fence() protects the library's transaction of", () => {
   it.concurrent.each<Setup>([
     ['TypeORM 0.3', 'typeorm', ['direct'], olderOrms, onSql],
     ['TypeORM 1', 'typeorm', ['direct'], orms, onSql],
@@ -151,13 +150,10 @@ describe("transaction: true fences the library's transaction of", () => {
     ['MikroORM 7', 'mikro-orm', ['direct'], mikroOrm7, onSql],
     ['Mongoose 8.5', 'mongoose', ['direct', 'storage'], olderOrms, onMongoDb],
     ['Mongoose 9', 'mongoose', ['direct', 'storage'], orms, onMongoDb],
-  ])('%s', (...setup) => expectPasses('transaction-option', setup));
+  ])('%s', (...setup) => expectPasses('transactional', setup));
 });
 
 describe("fence() protects the application's own transaction of", () => {
-  const onPostgres = (): Promise<string> => createPostgresWallets(postgres);
-  const onSql = [onPostgres, ...onMySql];
-
   it.concurrent.each<Setup>([
     ['TypeORM 0.3', 'typeorm', ['direct'], olderOrms, onSql],
     ['TypeORM 1', 'typeorm', ['direct'], orms, onSql],
@@ -170,6 +166,8 @@ describe("fence() protects the application's own transaction of", () => {
     ['Knex', 'knex', ['direct'], orms, onSql],
     ['MikroORM 6', 'mikro-orm', ['direct'], orms, onSql],
     ['MikroORM 7', 'mikro-orm', ['direct'], mikroOrm7, onSql],
+    ['Sequelize', 'sequelize', ['direct'], orms, onSql],
+    ['postgres.js', 'postgres-js', ['direct'], orms, [onPostgres]],
     ['pg', 'pg', ['direct', 'without-status'], orms, [onPostgres]],
     ['mysql2', 'mysql2', ['direct'], orms, onMySql],
     ['MongoDB 6', 'mongodb', ['direct'], olderOrms, onMongoDb],
@@ -179,31 +177,21 @@ describe("fence() protects the application's own transaction of", () => {
   ])('%s', (...setup) => expectPasses('own-transaction', setup));
 });
 
-describe.each(['traced', 'untraced'] as const)(
-  'with @nestjs/observe, transaction: true works in %s code',
-  (observe) => {
-    it.concurrent.each([
-      ...['typeorm', 'prisma', 'drizzle', 'mikro-orm', 'mongoose'].map((orm) => ({ orm, modes: ['direct'] })),
-      { orm: 'typeorm-transactional', modes: ['ASYNC_LOCAL_STORAGE'] },
-    ])('$orm', async ({ orm, modes }) => {
-      const urls = [await (orm === 'mongoose' ? createMongoDbWallets(mongoDb) : createPostgresWallets(postgres))];
-      const where = { redisUrl: redis.url, folder: orms.folder };
-      await limit(() => expectOrmSuitePasses({ suite: 'transaction-option', orm, modes, urls, observe, ...where }));
-    });
-  },
-);
-
-describe('beside a slow provider and a full pool, transaction: true is no worse than the library alone', () => {
-  it.concurrent.each(['typeorm', 'prisma', 'drizzle'])('%s', async (orm) => {
-    const where = { redisUrl: redis.url, folder: orms.folder, urls: [await createPostgresWallets(postgres)] };
-    console.log(orm, await limit(() => expectOrmSuitePasses({ suite: 'full-pool', orm, modes: ['direct'], ...where })));
+describe.each(['traced', 'untraced'] as const)('with @nestjs/observe, fence() works in %s code', (observe) => {
+  it.concurrent.each([
+    ...['typeorm', 'prisma', 'drizzle', 'mikro-orm', 'mongoose'].map((orm) => ({ orm, modes: ['direct'] })),
+    { orm: 'typeorm-transactional', modes: ['ASYNC_LOCAL_STORAGE'] },
+  ])('$orm', async ({ orm, modes }) => {
+    const urls = [await (orm === 'mongoose' ? createMongoDbWallets(mongoDb) : createPostgresWallets(postgres))];
+    const where = { redisUrl: redis.url, folder: orms.folder };
+    await limit(() => expectOrmSuitePasses({ suite: 'transactional', orm, modes, urls, observe, ...where }));
   });
 });
 
 describe('the application in the documentation stores all deposits', () => {
   it.concurrent.each(SNIPPETS.filter((name) => name !== 'mongoose'))('%s', async (name) => {
     // The applications create their tables.
-    const url = await createPostgresWallets(postgres, 'read committed', []);
+    const url = await createPostgresWallets(postgres, []);
     await expectDeposits(name, { DATABASE_URL: url, REDIS_URL: redis.url });
     expect(await queryPostgres(url, 'SELECT balance FROM wallet')).toEqual([{ balance: 5 }]);
   });

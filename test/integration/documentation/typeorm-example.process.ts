@@ -1,5 +1,5 @@
-// One replica of the application of docs/transactional-decorators.md, which prints its URL. It runs outside of Jest,
-// which cannot load `nestjs-cls`: a CommonJS package that requires ES modules.
+// One replica of the application with @Transactional() of docs/transactions.md, which prints its URL. It runs outside
+// of Jest, which cannot load `nestjs-cls`: a CommonJS package that requires ES modules.
 import { NestFactory } from '@nestjs/core';
 import { AppModule } from '../../../docs/snippets/orms/typeorm/app.module.js';
 

@@ -1,4 +1,4 @@
-// Runs the TypeORM services, the migration and the module of docs/transactions.md and docs/transactional-decorators.md.
+// Runs the TypeORM services and the migration of docs/transactions.md.
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from '@jest/globals';
 import { Module } from '@nestjs/common';

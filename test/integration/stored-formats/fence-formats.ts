@@ -6,6 +6,7 @@ import { fence, fenceTableSql, type SqlDialect } from 'nestjs-locked/transaction
 import { openLocks } from './version-1.js';
 
 interface RawDatabase {
+  /** Runs a statement, always on the same connection. */
   query(sql: string, values?: string[]): Promise<unknown[]>;
   /** Returns the definition of a table as the database reports it, without the name of the table. */
   describeTable(table: string): Promise<unknown>;
@@ -15,12 +16,12 @@ export function testFenceFormats(dialect: SqlDialect, { query, describeTable }: 
   const keyType = dialect === 'mysql' ? 'varchar(1375) CHARACTER SET ascii COLLATE ascii_bin' : 'text';
   const timeType = { postgres: 'timestamptz', mysql: 'datetime', sqlite: 'text' }[dialect];
   const createTable = (table: string) =>
-    query(`CREATE TABLE IF NOT EXISTS ${table} (lock_key ${keyType} NOT NULL, mode varchar(9) NOT NULL,
-      token bigint NOT NULL, writer varchar(36), updated_at ${timeType} NOT NULL DEFAULT CURRENT_TIMESTAMP,
-      PRIMARY KEY (lock_key, mode))`);
+    query(`CREATE TABLE IF NOT EXISTS ${table} (lock_key ${keyType} NOT NULL, token bigint NOT NULL,
+      updated_at ${timeType} NOT NULL DEFAULT CURRENT_TIMESTAMP, PRIMARY KEY (lock_key))`);
   const runFenced = (key: string): Promise<bigint> =>
     openLocks(new MemoryBackend()).run(key, async (lock) => {
-      await fence(lock, query, { dialect });
+      await query('BEGIN');
+      await fence({ dialect, query }).finally(() => query('COMMIT'));
       return lock.fencingToken;
     });
 
@@ -38,12 +39,9 @@ export function testFenceFormats(dialect: SqlDialect, { query, describeTable }: 
     const token = await runFenced(key);
     const where = `WHERE lock_key = '${storedKey}'`;
     const digits = `CAST(token AS ${dialect === 'mysql' ? 'CHAR' : 'text'}) AS digits`;
-    expect(await query(`SELECT mode, ${digits} FROM nestjs_locked_fences ${where} ORDER BY mode`)).toEqual([
-      { mode: 'exclusive', digits: String(token) },
-      { mode: 'shared', digits: String(token - 1n) },
-    ]);
+    expect(await query(`SELECT ${digits} FROM nestjs_locked_fences ${where}`)).toEqual([{ digits: String(token) }]);
 
-    await query(`UPDATE nestjs_locked_fences SET token = 9000000000000000000 ${where} AND mode = 'exclusive'`);
+    await query(`UPDATE nestjs_locked_fences SET token = 9000000000000000000 ${where}`);
     await expect(runFenced(key)).rejects.toMatchObject({ code: 'LOCK_LOST', reason: 'fenced' });
   });
 }

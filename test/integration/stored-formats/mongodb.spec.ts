@@ -1,18 +1,15 @@
 // The stored formats of version 1.0 on MongoDB. A failure means a breaking change: processes with
 // different versions would misread each other in a rolling deploy. Change the code, not the expected values.
 import { afterAll, beforeAll, expect, it } from '@jest/globals';
-import { Mongoose } from 'mongoose';
 import { MemoryBackend } from 'nestjs-locked/memory';
 import { MongoBackend } from 'nestjs-locked/mongodb';
-import { fromTransactionHost } from 'nestjs-locked/transactions';
-import { createMongooseHost } from '../../support/applications/create-transaction-host.js';
-import { closeAfterTest } from '../../support/backends/store-setup.js';
+import { fence } from 'nestjs-locked/transactions';
 import { type MongoDbServer, startMongoDb } from '../../support/servers/mongodb-server.js';
 import { formatQueue, testCasFormats, THIS_TIME, ZERO_AGE } from './cas-formats.js';
 import { FUTURE_SEQUENCE, openLocks, PATIENT } from './version-1.js';
 
 interface StoredDocument {
-  readonly _id: string | number | { key: string; token: bigint; writer: string };
+  readonly _id: string | number;
   readonly [field: string]: unknown;
 }
 
@@ -68,20 +65,22 @@ it('takes a key whose document is a placeholder with a negative version', async 
   expect(await openLocks(openBackend()).run('placeholder', { ...PATIENT, waitMs: 0 }, () => 'ran')).toBe('ran');
 });
 
-it('writes a fencing token, deletes the tickets of earlier shared holders, and obeys a larger token', async () => {
-  const mongoose = new Mongoose();
-  const connection = closeAfterTest(await mongoose.createConnection(server.url).asPromise());
-  const transactions = fromTransactionHost(createMongooseHost(connection), { database: connection });
-  const locks = openLocks(new MemoryBackend(), { transactions });
-  const runFenced = () => locks.run('order:1', { transaction: true }, (lock) => lock.fencingToken);
+it('writes a fencing token, and obeys a larger token', async () => {
+  const database = server.client.db();
+  await database.createCollection('nestjs_locked_fences');
+  const locks = openLocks(new MemoryBackend());
+  const runFenced = () =>
+    locks.run('order:1', async (lock) => {
+      await server.client.withSession((session) => session.withTransaction(() => fence(session, { database })));
+      return lock.fencingToken;
+    });
   const fences = getCollection('nestjs_locked_fences');
-  await fences.insertOne({ _id: { key: 'order:1', token: 1n, writer: 'other' } });
 
   const token = await runFenced();
   expect(await fences.find().toArray()).toEqual([
-    { _id: 'order:1', exclusive: token, shared: token - 1n, writer: expect.any(String), updatedAt: expect.any(Date) },
+    { _id: 'order:1', token, writer: expect.any(String), updatedAt: expect.any(Date) },
   ]);
 
-  await fences.updateOne({ _id: 'order:1' }, { $set: { exclusive: 9_000_000_000_000_000_000n } });
+  await fences.updateOne({ _id: 'order:1' }, { $set: { token: 9_000_000_000_000_000_000n } });
   await expect(runFenced()).rejects.toMatchObject({ code: 'LOCK_LOST', reason: 'fenced' });
 });

@@ -2,6 +2,7 @@
 // different versions would misread each other in a rolling deploy. Change the code, not the expected values.
 import { afterAll, beforeAll, expect, it } from '@jest/globals';
 import { PostgresBackend } from 'nestjs-locked/postgres';
+import type { PoolClient } from 'pg';
 import { afterTest } from '../../support/backends/store-setup.js';
 import { type PostgresServer, startPostgres } from '../../support/servers/postgres-server.js';
 import { until } from '../../support/time/until.js';
@@ -10,7 +11,8 @@ import { testFenceFormats } from './fence-formats.js';
 import { FUTURE_SEQUENCE, openLocks } from './version-1.js';
 
 let server: PostgresServer;
-const query = async (sql: string, values: unknown[] = []) => (await server.admin.query(sql, values)).rows;
+let connection: PoolClient;
+const query = async (sql: string, values: unknown[] = []) => (await connection.query(sql, values)).rows;
 const openBackend = (table?: string) =>
   new PostgresBackend({ url: server.url, commandTimeoutMs: 30_000, table, createTable: table !== undefined });
 const describeTable = (table: string) =>
@@ -24,13 +26,17 @@ const describeTable = (table: string) =>
 
 beforeAll(async () => {
   server = await startPostgres();
+  connection = await server.admin.connect();
   await query('CREATE SEQUENCE nestjs_locked_version AS bigint MAXVALUE 9007199254740991 CACHE 1');
   await query("SELECT setval('nestjs_locked_version', 1700000000000000)");
   await query(`CREATE TABLE nestjs_locked (key bytea PRIMARY KEY, value bytea NOT NULL, version bigint NOT NULL,
     written_at timestamptz NOT NULL DEFAULT clock_timestamp(), expires_at timestamptz)`);
   await query('CREATE INDEX ON nestjs_locked (expires_at)');
 });
-afterAll(() => server?.stop());
+afterAll(async () => {
+  connection?.release();
+  await server?.stop();
+});
 
 testCasFormats({
   openBackend,

@@ -2,14 +2,13 @@ import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { LockManager } from 'nestjs-locked';
 import { MysqlBackend, mysqlTableSql } from 'nestjs-locked/mysql';
 import { PostgresBackend } from 'nestjs-locked/postgres';
-import { fenceTableSql, fromTransactionHost } from 'nestjs-locked/transactions';
+import { fence, fenceTableSql } from 'nestjs-locked/transactions';
 import { DataSource } from 'typeorm';
-import { Deferred } from '../../../lib/features/transactions/deferred.js';
-import { createTypeOrmHost } from '../../support/applications/create-transaction-host.js';
 import { readDocumentedSql } from '../../support/repository/documented-sql.js';
 import { startMariaDb } from '../../support/servers/mariadb-server.js';
 import { startMySql } from '../../support/servers/mysql-server.js';
 import { startPostgres } from '../../support/servers/postgres-server.js';
+import { Deferred } from '../../support/time/deferred.js';
 
 /** It removes the tokens of running calls, so its page says to stop the application first. */
 const EMPTY_TABLE = 'DELETE FROM nestjs_locked_fences';
@@ -22,7 +21,6 @@ describe.each([
 ] as const)('on $name, beside an open transaction and running calls,', ({ dialect, start }) => {
   let server: Awaited<ReturnType<typeof start>>;
   let application: DataSource;
-  let host: ReturnType<typeof createTypeOrmHost>;
   let operator: DataSource;
   let locks: LockManager;
 
@@ -37,10 +35,9 @@ describe.each([
       extra: { multipleStatements: true },
     }).initialize();
     await operator.query('CREATE TABLE wallet (id int PRIMARY KEY); CREATE ROLE app');
+    await operator.query(fenceTableSql(dialect));
     const backend = new (dialect === 'mysql' ? MysqlBackend : PostgresBackend)({ url, createTable: true });
-    host = createTypeOrmHost(application);
-    const transactions = fromTransactionHost(host, { createTable: true });
-    locks = new LockManager({ backend, transactions, leaseMs: 600_000, waitMs: 600_000, drainMs: 0 });
+    locks = new LockManager({ backend, leaseMs: 600_000, waitMs: 600_000, drainMs: 0 });
   });
   afterAll(async () => {
     await Promise.all([locks?.close(), application?.destroy(), operator?.destroy()]);
@@ -48,7 +45,12 @@ describe.each([
   });
 
   const call = (key: string, next?: () => Promise<void>): Promise<unknown> =>
-    locks.run(key, { transaction: true }, () => host.tx.query('SELECT * FROM wallet').then(next));
+    locks.run(key, () =>
+      application.transaction(async (manager) => {
+        await fence(manager);
+        await manager.query('SELECT * FROM wallet').then(next);
+      }),
+    );
 
   /** Runs a statement while a transaction is open, which ends only after the statement and the other calls. */
   async function runBesideCalls(sql: string): Promise<void> {
@@ -78,7 +80,7 @@ describe.each([
   it('the clean-up deletes the rows of unused keys', async () => {
     await runBesideCalls(cleanUp!);
     const rows: { lock_key: string }[] = await operator.query('SELECT lock_key FROM nestjs_locked_fences ORDER BY 1');
-    expect(rows.map((row) => row.lock_key).join()).toBe('a,a,open,open,z,z');
+    expect(rows.map((row) => row.lock_key).join()).toBe('a,open,z');
   });
 
   it.each([

@@ -17,9 +17,9 @@ beforeAll(async () => {
 afterAll(() => Promise.all([postgres, redis].map((server) => server?.stop())));
 
 it.each([
-  ["fence() protects the application's own transaction", 'own-transaction', 'read committed'],
-  ["transaction: true fences the library's transaction", 'transaction-option', 'repeatable read'],
-] as const)('%s of TypeORM', async (_, suite, isolation) => {
-  const urls = [await createPostgresWallets(postgres, isolation)];
+  ["fence() protects the application's own transaction", 'own-transaction'],
+  ['fence() protects a transaction that nestjs-cls propagates', 'transactional'],
+] as const)('%s, with TypeORM', async (_, suite) => {
+  const urls = [await createPostgresWallets(postgres)];
   await expectOrmSuitePasses({ suite, orm: 'typeorm', modes: ['direct'], redisUrl: redis.url, urls });
 });

@@ -3,7 +3,7 @@ import 'reflect-metadata';
 import { EventEmitter, once } from 'node:events';
 import { type DynamicModule, Injectable, Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
-import { isLockError } from 'nestjs-locked';
+import { isLockError, LockService } from 'nestjs-locked';
 import { openBackend } from '../../support/backends/backend-address.js';
 import type { DatabaseKind } from './transfers/databases.js';
 import {
@@ -28,6 +28,7 @@ export type Outcome = 'succeeded' | 'declined' | 'lost' | 'failed';
 
 export type Message =
   | { readonly type: 'ready' }
+  | { readonly type: 'lost' }
   | { readonly type: 'check'; readonly id: number }
   | { readonly type: 'ended'; readonly id: number; readonly outcome: Outcome; readonly error?: string };
 
@@ -65,6 +66,10 @@ class AppModule {}
 
 const app = await NestFactory.createApplicationContext(AppModule, { logger: ['error'] });
 const transfers = app.get(TransfersService);
+// A transfer that loses its lock after its fence still succeeds, so its outcome does not show the loss.
+app.get(LockService).subscribe(({ type }) => {
+  if (type === 'lost') send({ type });
+});
 process.on('message', (command: Command) => {
   if (typeof command === 'number') return void approvals.emit(String(command));
   const { id } = command;

@@ -31,6 +31,7 @@ interface Call {
 
 /** Replicas of `transfers.process.ts`. Each gets its next transfer as soon as one has ended. */
 class Bank {
+  hasLostLocks = false;
   /** The index of a call is the ID of its transfer. */
   private readonly calls: Call[] = [];
   private readonly replicas: TestProcess[] = [];
@@ -49,6 +50,7 @@ class Bank {
     replica.onMessage((received) => {
       const message = received as Message;
       if (message.type === 'ready') isReady = true;
+      else if (message.type === 'lost') this.hasLostLocks = true;
       else if (message.type === 'check') this.answerCheck(replica, message.id);
       else {
         Object.assign(this.calls[message.id]!, { outcome: message.outcome, error: message.error });
@@ -199,7 +201,7 @@ describe(`transfers between accounts with seed ${SEED}`, () => {
         });
         expect({
           hasDeclinedCalls: bank.getCalls('declined').length > 0,
-          hasLostLocks: bank.getCalls('lost').length > 0,
+          hasLostLocks: bank.hasLostLocks,
           hasKilledCalls: bank.getCalls(undefined).length > 0,
         }).toEqual({ hasDeclinedCalls: true, hasLostLocks: true, hasKilledCalls: true });
       } finally {

@@ -9,7 +9,7 @@ import { Injectable, Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { Cron, Interval, ScheduleModule } from '@nestjs/schedule';
 import { JobScheduler, LockModule, LockNotAcquiredError, LockService, OnOneInstance } from 'nestjs-locked';
-import { fromTransactionHost } from 'nestjs-locked/transactions';
+import { fence } from 'nestjs-locked/transactions';
 import { DataSource } from 'typeorm';
 import { createTypeOrmHost } from '../../support/applications/create-transaction-host.js';
 import { type BackendAddress, openBackend } from '../../support/backends/backend-address.js';
@@ -62,7 +62,7 @@ const backend = await openBackend(address, 20_000);
 @Module({
   imports: [
     ScheduleModule.forRoot(),
-    LockModule.forRoot({ backend, transactions: fromTransactionHost(host, { createTable: true }) }),
+    LockModule.forRoot({ backend, isInTransaction: () => host.isTransactionActive() }),
   ],
   providers: [Jobs],
 })
@@ -97,10 +97,13 @@ const STEPS = Object.entries<(next: () => void) => Promise<unknown>>({
   },
   leader: (next) => locks.runAsLeader(`election:${randomUUID()}`, next),
   transaction: (next) =>
-    locks.run('wallet', { transaction: true }, async () => {
-      await host.tx.query('SELECT 1');
-      await host.withoutTransaction(async () => next());
-    }),
+    locks.run('wallet', () =>
+      host.withTransaction(async () => {
+        await fence(host.tx);
+        await host.tx.query('SELECT 1');
+        await host.withoutTransaction(async () => next());
+      }),
+    ),
   schedule: (next) =>
     locks.run('schedules', async () => {
       await app.get(JobScheduler).set('report', { cron: '*/2 * * * * *' }, async () => count('run-time job'));

@@ -2,6 +2,7 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, it } from '@jest/globals';
 import { Redis } from 'ioredis';
+import { fenceTableSql } from 'nestjs-locked/transactions';
 import pg from 'pg';
 import { TestProcess } from '../../support/processes/test-process.js';
 import { startPostgres } from '../../support/servers/postgres-server.js';
@@ -48,6 +49,7 @@ it.concurrent.each(['redis', 'postgres'] as const)(
       kind === 'redis'
         ? client.dbsize()
         : Number((await pool.query('SELECT count(*) FROM nestjs_locked')).rows[0].count);
+    await pool.query(fenceTableSql('postgres'));
     const settings: Settings = { address: { kind, port: { redis, postgres }[kind].port }, databaseUrl };
     const program = join(import.meta.dirname, 'soak.process.ts');
     const replicas = [0, 1].map(() => new TestProcess(program, [JSON.stringify(settings)]));

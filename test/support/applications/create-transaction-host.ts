@@ -7,7 +7,7 @@ import type { Connection } from 'mongoose';
 import type { DataSource } from 'typeorm';
 
 const load: NodeJS.Require = Reflect.get(globalThis, 'requireOutsideJest') ?? createRequire(import.meta.url);
-export const { Propagation, TransactionHost }: typeof Transactional = load('@nestjs-cls/transactional');
+const { TransactionHost }: typeof Transactional = load('@nestjs-cls/transactional');
 
 const createSettings = () => ({
   connectionName: randomUUID(),

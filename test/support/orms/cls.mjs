@@ -20,6 +20,6 @@ export async function configureCls({ client, clsAdapter }) {
 
 /** Returns an adapter that works like those of nestjs-cls, for Knex and Kysely, whose packages are not installed. */
 export function createClsAdapter(connectionToken, begin) {
-  const wrapWithTransaction = async (options, body, setTx) => begin((tx) => (setTx(tx), body()), options);
+  const wrapWithTransaction = async (_options, body, setTx) => begin((tx) => (setTx(tx), body()));
   return { connectionToken, optionsFactory: (client) => ({ wrapWithTransaction, getFallbackInstance: () => client }) };
 }

@@ -1,7 +1,10 @@
 export const POOL_SIZE = 4;
 export const DROP_FENCES = 'DROP TABLE IF EXISTS nestjs_locked_fences';
-export const INVALID_STATEMENT = 'SELECT missing FROM wallet';
 export const FAILURE = new Error('of the method');
+export const PATIENT = { waitMs: 120_000, backendTimeoutMs: 120_000 };
+/** A holder does not renew this lease during a test, so it does not notice that the test has expired its lock. */
+export const UNAWARE = { leaseMs: 3_600_000 };
+export const FENCED = { name: 'LockLostError', reason: 'fenced' };
 
 export const isMySql = (url) => url.startsWith('mysql');
 export const isPostgres = (url) => url.startsWith('postgres');

@@ -1,6 +1,6 @@
 import knex from 'knex';
 import { createClsAdapter } from './cls.mjs';
-import { DROP_FENCES, INVALID_STATEMENT, isMySql, POOL_SIZE, runManually } from './helpers.mjs';
+import { DROP_FENCES, isMySql, POOL_SIZE, runManually } from './helpers.mjs';
 import { toInjected } from './instrumentation.mjs';
 
 export async function open(url, { schema }) {
@@ -8,7 +8,7 @@ export async function open(url, { schema }) {
   const client = toInjected(
     knex({ client: isMySql(url) ? 'mysql2' : 'pg', connection: url, pool, searchPath: schema }),
   );
-  const transaction = (body, options) => client.transaction(body, options);
+  const transaction = (body) => client.transaction(body);
   return {
     client,
     clsAdapter: (token) => createClsAdapter(token, transaction),
@@ -16,7 +16,6 @@ export async function open(url, { schema }) {
     read: async (db, id) => (await db('wallet').where({ id }).first()).balance,
     write: (db, id, balance) => db('wallet').where({ id }).update({ balance }),
     add: (db, id, amount) => db('wallet').where({ id }).increment('balance', amount),
-    fail: (db) => db.raw(INVALID_STATEMENT),
     sql: (db, text) => db.raw(text).then((result) => result.rows ?? result[0]),
     async manualTransaction(body) {
       const trx = await client.transaction();

@@ -2,7 +2,7 @@ import { Kysely, MysqlDialect, PostgresDialect, sql } from 'kysely';
 import { createPool } from 'mysql2';
 import { Pool } from 'pg';
 import { createClsAdapter } from './cls.mjs';
-import { DROP_FENCES, INVALID_STATEMENT, isMySql, POOL_SIZE, runManually } from './helpers.mjs';
+import { DROP_FENCES, isMySql, POOL_SIZE, runManually } from './helpers.mjs';
 import { toInjected } from './instrumentation.mjs';
 
 export async function open(url, { schema }) {
@@ -12,8 +12,7 @@ export async function open(url, { schema }) {
   class Database extends Kysely {}
   const base = toInjected(new Database({ dialect: new (isMySql(url) ? MysqlDialect : PostgresDialect)({ pool }) }));
   const client = schema === undefined ? base : base.withSchema(schema);
-  const transaction = (body, { isolationLevel } = {}) =>
-    (isolationLevel ? client.transaction().setIsolationLevel(isolationLevel) : client.transaction()).execute(body);
+  const transaction = (body) => client.transaction().execute(body);
   return {
     client,
     clsAdapter: (token) => createClsAdapter(token, transaction),
@@ -26,7 +25,6 @@ export async function open(url, { schema }) {
         .set({ balance: sql`balance + ${amount}` })
         .where('id', '=', id)
         .execute(),
-    fail: (db) => sql.raw(INVALID_STATEMENT).execute(db),
     sql: async (db, text) => (await sql.raw(text).execute(db)).rows,
     async manualTransaction(body) {
       const trx = await client.startTransaction().execute();

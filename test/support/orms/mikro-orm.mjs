@@ -1,6 +1,6 @@
 import { randomUUID } from 'node:crypto';
 import * as core from '@mikro-orm/core';
-import { DROP_FENCES, INVALID_STATEMENT, isMySql, POOL_SIZE, runManually } from './helpers.mjs';
+import { DROP_FENCES, isMySql, POOL_SIZE, runManually } from './helpers.mjs';
 import { toInjected } from './instrumentation.mjs';
 
 export async function open(url, { schema }) {
@@ -22,21 +22,20 @@ export async function open(url, { schema }) {
   return {
     client,
     exported: core,
-    // The recipe of docs/transactional-decorators.md.
+    // What docs/transactions.md says.
     host: {
       tx: client,
       isTransactionActive: () => client.isInTransaction(),
-      withTransaction: (txOptions, body) => client.transactional(body, { ...txOptions, clear: true }),
+      withTransaction: (body) => client.transactional(body, { clear: true }),
     },
     leave: (callback) => core.TransactionContext.create(client.fork(), callback),
     keepsEndedTransaction: true,
-    transaction: (body) => client.transactional(body),
+    transaction: (body) => client.transactional(body, { clear: true }),
     read: async (em, id) => (await em.findOneOrFail(Wallet, id)).balance,
     async write(em, id, balance) {
       (await em.findOneOrFail(Wallet, id)).balance = balance;
     },
     add: (em, id, amount) => em.nativeUpdate(Wallet, id, { balance: core.raw(`balance + ${amount}`) }),
-    fail: (em) => em.execute(INVALID_STATEMENT),
     sql: (em, text) => em.execute(text),
     // Each request has an identity map of its own, which must not write old values back afterwards.
     inRequest: (handle) => core.RequestContext.create(client, () => handle().finally(() => client.flush())),

@@ -4,18 +4,11 @@
 //   manualTransaction(body)     the library's other way to a transaction, usually one that is begun and ended by hand
 //   listNonTransactions()       objects of the library that are no open transaction; default: the client
 //   tellsSchema                 whether fence() follows the option schema
-//   createFences()              only for MongoDB
 import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { NoopLockService, TestingBackend } from 'nestjs-locked/testing';
-import { fence } from 'nestjs-locked/transactions';
-import { FAILURE, isPostgres } from './helpers.mjs';
+import { FAILURE, FENCED, isPostgres, PATIENT, UNAWARE } from './helpers.mjs';
 import { createGate, runSuite } from './run-suite.mjs';
-
-const PATIENT = { waitMs: 120_000, backendTimeoutMs: 120_000 };
-/** A holder does not renew this lease during a test, so it does not notice that the test has expired its lock. */
-const UNAWARE = { leaseMs: 3_600_000 };
-const FENCED = { name: 'LockLostError', reason: 'fenced' };
 
 const CASES = {
   async 'a missing table is not created, and the error has its migration'({ a, key, id }) {
@@ -81,28 +74,47 @@ const CASES = {
     assert.equal(await a.readCommitted(id), 0);
   },
 
-  async 'the fence is rolled back with the transaction'({ a, key, id }) {
+  async 'a body that throws stores nothing, not even its token'({ a, key, id }) {
     const backend = new TestingBackend();
     const earlier = await a.manage(backend).acquire(key, UNAWARE);
     await backend.expire(key);
-    const afterRead = () => Promise.reject(FAILURE);
-    const failing = a.manage(backend).run(key, UNAWARE, () => deposit(a, id, { afterRead }));
+    const afterWrite = () => Promise.reject(FAILURE);
+    const failing = a.manage(backend).run(key, UNAWARE, () => deposit(a, id, { afterWrite }));
     await assert.rejects(failing, (error) => error === FAILURE);
+    assert.equal(await a.readCommitted(id), 0);
     await deposit(a, id, { options: { lock: earlier } });
     await earlier.release();
+  },
+
+  async 'a second transaction inside the first one fails, and both remedies work'({ a, key, id }) {
+    // MikroORM's own nested transaction is only a savepoint.
+    const begin = a.orm.manualTransaction ? 'manualTransaction' : 'transaction';
+    const nested = a.locks.run(key, PATIENT, () => deposit(a, id, { afterWrite: () => deposit(a, 99, { begin }) }));
+    await assert.rejects(nested, { code: 'LOCK_CONFIG', message: /Pass that transaction on/ });
+    assert.deepEqual([await a.readCommitted(id), await a.readCommitted(99)], [0, 0]);
+    await a.locks.run([key, `${key}:other`], PATIENT, async () => {
+      await deposit(a, id, { afterWrite: a.fence });
+      await deposit(a, id);
+    });
+    assert.equal(await a.readCommitted(id), 2);
+  },
+
+  async '30 parallel transactions of one lock give 30'({ a, key, id }) {
+    await a.locks.run(key, PATIENT, () => Promise.all(Array.from({ length: 30 }, () => deposit(a, id))));
+    assert.equal(await a.readCommitted(id), 30);
   },
 
   async 'an object that is no transaction is refused, also under a test double'({ a, key }) {
     for (const locks of [a.locks, new NoopLockService()]) {
       for (const object of (await a.orm.listNonTransactions?.()) ?? [a.orm.client]) {
-        const call = locks.run(key, PATIENT, () => fence(object, a.orm.fenceOptions));
+        const call = locks.run(key, PATIENT, () => a.fence(object));
         await assert.rejects(call, { code: 'LOCK_CONFIG', message: /needs an open transaction/ });
       }
     }
   },
 
   async 'what the transaction does not tell must be an argument'({ a, key }) {
-    const call = a.locks.run(key, PATIENT, () => a.orm.transaction((transaction) => fence(transaction)));
+    const call = a.locks.run(key, PATIENT, () => a.orm.transaction((transaction) => a.fence(transaction, {})));
     await (a.orm.fenceOptions ? assert.rejects(call, { code: 'LOCK_CONFIG', message: /cannot tell/ }) : call);
   },
 
@@ -126,7 +138,7 @@ const CASES = {
 await runSuite(CASES, { hasHost: false });
 
 /** Adds 1 to a wallet as an application does: it reads the balance, and writes it back in one fenced transaction. */
-function deposit({ orm, inRequest }, id, { begin = 'transaction', options, afterRead } = {}) {
+function deposit({ orm, inRequest, fence }, id, { begin = 'transaction', options, afterRead, afterWrite } = {}) {
   return inRequest(() =>
     orm[begin](async (transaction) => {
       await fence(transaction, { ...orm.fenceOptions, ...options });
@@ -134,6 +146,7 @@ function deposit({ orm, inRequest }, id, { begin = 'transaction', options, after
       const balance = await orm.read(db, id);
       await afterRead?.();
       await orm.write(db, id, balance + 1);
+      await afterWrite?.(transaction);
     }),
   );
 }

@@ -1,10 +1,10 @@
 import { TransactionalAdapterPrisma } from '@nestjs-cls/transactional-adapter-prisma';
 import { PrismaMariaDb } from '@prisma/adapter-mariadb';
 import { PrismaPg } from '@prisma/adapter-pg';
-import { DROP_FENCES, INVALID_STATEMENT, isMySql, POOL_SIZE } from './helpers.mjs';
+import { DROP_FENCES, isMySql, POOL_SIZE } from './helpers.mjs';
 import { toInjected } from './instrumentation.mjs';
 
-export async function open(url, { schema, poolWaitMs = 120_000 }) {
+export async function open(url, { schema }) {
   const { default: generated } = await import(`./generated/${isMySql(url) ? 'mysql' : 'prisma'}/index.js`);
   const { hostname: host, port, pathname } = new URL(url);
   const adapter = isMySql(url)
@@ -19,21 +19,17 @@ export async function open(url, { schema, poolWaitMs = 120_000 }) {
     : new PrismaPg({ connectionString: url, max: POOL_SIZE }, { schema });
   class PrismaService extends generated.PrismaClient {}
   // A busy machine exceeds the default limits of a few seconds.
-  const base = toInjected(
-    new PrismaService({ adapter, transactionOptions: { maxWait: poolWaitMs, timeout: 120_000 } }),
-  );
+  const base = toInjected(new PrismaService({ adapter, transactionOptions: { maxWait: 120_000, timeout: 120_000 } }));
   // On one of the databases, the application uses an extended client.
   const client = isMySql(url) ? base.$extends({}) : base;
   return {
     client,
     exported: { ...generated, base },
-    hasTimeout: true,
     clsAdapter: (prismaInjectionToken) => new TransactionalAdapterPrisma({ prismaInjectionToken }),
     transaction: (body) => base.$transaction(body),
     read: async (db, id) => (await db.wallet.findUnique({ where: { id } })).balance,
     write: (db, id, balance) => db.wallet.update({ where: { id }, data: { balance } }),
     add: (db, id, amount) => db.wallet.update({ where: { id }, data: { balance: { increment: amount } } }),
-    fail: (db) => db.$queryRawUnsafe(INVALID_STATEMENT),
     sql: (db, text) => db.$queryRawUnsafe(text),
     fenceOptions: { dialect: isMySql(url) ? 'mysql' : 'postgres' },
     manualTransaction: (body) => base.$extends({}).$transaction(body),

@@ -6,10 +6,12 @@
 //
 //   client                      the ORM's client
 //   injected                    what a query outside a transaction uses; default: client
-//   fenceOptions                what fence() and fromTransactionHost() must be told, if anything
+//   fenceOptions                what fence() must be told, if anything
+//   toFenceable(transaction)    the first argument of fence(); default: the transaction
 //   transaction(body)           the ORM's own transaction
-//   read(db, id), write(db, id, balance), add(db, id, amount), fail(db), sql(db, text)
+//   read(db, id), write(db, id, balance), add(db, id, amount), sql(db, text)
 //   inRequest(handle)           what the ORM does around a request, if anything
+//   createFences()              only for MongoDB
 //   dropFences(), close()
 import 'reflect-metadata';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -18,10 +20,10 @@ import { NestFactory } from '@nestjs/core';
 import { EventEmitter2, EventEmitterModule } from '@nestjs/event-emitter';
 import { LockManager, LockModule, LockService } from 'nestjs-locked';
 import { RedisBackend } from 'nestjs-locked/redis';
-import { fromTransactionHost } from 'nestjs-locked/transactions';
+import { fence, fenceTableSql } from 'nestjs-locked/transactions';
+import { isMySql } from './helpers.mjs';
 import { instrument, runCase } from './instrumentation.mjs';
 
-export const IN_TRANSACTION = { transaction: true, waitMs: 120_000, backendTimeoutMs: 120_000 };
 const CASE_TIMEOUT_MS = 100_000;
 
 /** What the applications have logged. Nest has one logger for each process. */
@@ -36,6 +38,7 @@ export async function runSuite(cases, { hasHost }) {
     for (const mode of modes.split(',')) {
       const start = async (options) => startReplica(await open(url, { mode, ...options }), { hasHost, ...options });
       const [a, b] = [await start(), await start()];
+      await (a.orm.createFences?.() ?? a.sql(fenceTableSql(isMySql(url) ? 'mysql' : 'postgres')));
       const results = (report[`${new URL(url).protocol}${mode}`] = {});
       for (const [index, [name, run]] of Object.entries(cases).entries()) {
         const id = index + 1;
@@ -64,20 +67,16 @@ function describeError(error) {
 
 /** Starts an application with its own connections to the database and to Redis. */
 async function startReplica(orm, { hasHost, providers = [], drainMs, onApplicationShutdown }) {
-  const { client, injected = client, inRequest = (handle) => handle() } = orm;
+  const { client, injected = client, inRequest = (handle) => handle(), toFenceable = (each) => each } = orm;
   const usesCls = hasHost && orm.host === undefined;
   const cls = usesCls ? await (await import('./cls.mjs')).configureCls(orm) : { imports: [], inject: [] };
   let { host } = orm;
-  let transactions;
-  // MongoDB has neither of these options.
-  const createRunner = ({ retries } = {}) =>
-    host && fromTransactionHost(host, { ...orm.fenceOptions, ...(orm.sql && { createTable: true, retries }) });
   const lockModule = LockModule.forRootAsync({
     inject: cls.inject,
     useFactory: (injectedHost) => {
       host = hasHost ? (injectedHost ?? host) : undefined;
-      transactions = createRunner();
-      return { backend: new RedisBackend({ url: redisUrl }), leaseMs: 120_000, drainMs, transactions };
+      const isInTransaction = host && (() => host.isTransactionActive());
+      return { backend: new RedisBackend({ url: redisUrl }), leaseMs: 120_000, drainMs, isInTransaction };
     },
   });
   const user = { provide: 'USER_OF_LOCKS', inject: [LockService], useFactory: () => ({ onApplicationShutdown }) };
@@ -98,8 +97,6 @@ async function startReplica(orm, { hasHost, providers = [], drainMs, onApplicati
     orm,
     host,
     locks,
-    transactions,
-    createRunner,
     errors,
     events: app.get(EventEmitter2),
     inRequest,
@@ -108,16 +105,15 @@ async function startReplica(orm, { hasHost, providers = [], drainMs, onApplicati
     readCommitted: (id) => inRequest(() => read(id)),
     deposit: async (id) => write(id, (await read(id)) + 1),
     add: async (id, amount = 1) => orm.add(getDb(), id, amount),
-    fail: async () => orm.fail(getDb()),
     sql: async (text) => orm.sql(getDb(), text),
-    run: (key, body, transaction = true) => locks.run(key, { ...IN_TRANSACTION, transaction }, body),
+    fence: (transaction, options = orm.fenceOptions) => fence(toFenceable(transaction), options),
     /** The library's own transaction. */
-    transaction: (body) => host.withTransaction({}, async () => body()),
+    transaction: (body) => host.withTransaction(async () => body()),
     /** The library's way out of its transaction. */
     leave: orm.leave ?? ((callback) => host.withoutTransaction(callback)),
     /** Returns locks of another backend, for the same client. */
-    manage(backend, options) {
-      managers.push(new LockManager({ backend, transactions: createRunner(options) }));
+    manage(backend) {
+      managers.push(new LockManager({ backend }));
       return managers.at(-1);
     },
     async close() {

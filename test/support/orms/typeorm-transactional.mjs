@@ -20,13 +20,13 @@ export async function open(url, options) {
   const { client } = orm;
   return {
     ...orm,
-    // The recipe of docs/transactional-decorators.md, with that name.
+    // What docs/transactions.md says, with that name.
     host: {
       get tx() {
         return client.manager;
       },
       isTransactionActive: () => client.manager.queryRunner?.isTransactionActive === true,
-      withTransaction: (txOptions, body) => runInTransaction(body, { ...txOptions, connectionName }),
+      withTransaction: (body) => runInTransaction(body, { connectionName }),
     },
     getDb: () => client,
     leave: (callback) => new Promise((resolve) => runOnTransactionCommit(() => resolve(callback()))),

@@ -1,10 +1,10 @@
 import * as typeorm from 'typeorm';
-import { DROP_FENCES, INVALID_STATEMENT, isMySql, POOL_SIZE, runManually } from './helpers.mjs';
+import { DROP_FENCES, isMySql, POOL_SIZE, runManually } from './helpers.mjs';
 import { toInjected } from './instrumentation.mjs';
 
 const { DataSource, EntitySchema } = typeorm;
 
-export async function open(url, { schema, poolWaitMs }) {
+export async function open(url, { schema }) {
   const columns = { id: { type: 'int', primary: true }, balance: { type: 'int' } };
   const entities = [new EntitySchema({ name: 'wallet', columns })];
   const type = isMySql(url) ? 'mariadb' : 'postgres';
@@ -14,7 +14,6 @@ export async function open(url, { schema, poolWaitMs }) {
     entities,
     schema,
     poolSize: POOL_SIZE,
-    connectTimeoutMS: poolWaitMs,
   }).initialize();
   const client = toInjected(dataSource);
   return {
@@ -29,7 +28,6 @@ export async function open(url, { schema, poolWaitMs }) {
     read: async (db, id) => (await db.getRepository('wallet').findOneByOrFail({ id })).balance,
     write: (db, id, balance) => db.getRepository('wallet').save({ id, balance }),
     add: (db, id, amount) => db.getRepository('wallet').increment({ id }, 'balance', amount),
-    fail: (db) => db.query(INVALID_STATEMENT),
     sql: (db, text) => db.query(text),
     async manualTransaction(body) {
       const runner = client.createQueryRunner();

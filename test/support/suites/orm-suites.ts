@@ -18,7 +18,7 @@ let databaseCount = 0;
 
 /** One run of a suite. orms/run-suite.mjs explains the arguments. */
 export interface OrmSuiteRun {
-  readonly suite: 'own-transaction' | 'transaction-option' | 'full-pool';
+  readonly suite: 'own-transaction' | 'transactional';
   readonly orm: string;
   readonly modes: readonly string[];
   readonly redisUrl: string;
@@ -29,11 +29,11 @@ export interface OrmSuiteRun {
   readonly observe?: 'traced' | 'untraced';
 }
 
-/** Runs a suite, and expects that all of its cases pass on each database in each mode. Returns its stderr. */
-export async function expectOrmSuitePasses(run: OrmSuiteRun): Promise<string> {
+/** Runs a suite, and expects that all of its cases pass on each database in each mode. */
+export async function expectOrmSuitePasses(run: OrmSuiteRun): Promise<void> {
   const { suite, orm, modes, redisUrl, urls, folder = ORM_SUITES_FOLDER, node = process.execPath } = run;
   const args = [`${suite}-suite.mjs`, orm, modes.join(), redisUrl, ...urls];
-  const { stdout, stderr } = await promisify(execFile)(node, args, {
+  const { stdout } = await promisify(execFile)(node, args, {
     cwd: folder,
     env: { ...process.env, OBSERVE: run.observe },
     timeout: 400_000,
@@ -45,18 +45,12 @@ export async function expectOrmSuitePasses(run: OrmSuiteRun): Promise<string> {
   expect(results.filter(({ result }) => result !== 'passed')).toEqual([]);
   expect(results.length).toBeGreaterThan(0);
   expect(Object.keys(report)).toHaveLength(urls.length * modes.length);
-  return stderr;
 }
 
 /** Creates a database, by default with wallets, and returns its URL. */
-export async function createPostgresWallets(
-  server: PostgresServer,
-  isolation = 'read committed',
-  statements = CREATE_WALLETS,
-): Promise<string> {
+export async function createPostgresWallets(server: PostgresServer, statements = CREATE_WALLETS): Promise<string> {
   const name = `wallets${(databaseCount += 1)}`;
   await server.admin.query(`CREATE DATABASE ${name}`);
-  await server.admin.query(`ALTER DATABASE ${name} SET default_transaction_isolation TO '${isolation}'`);
   const url = new URL(name, server.url).href;
   for (const sql of statements) await queryPostgres(url, sql);
   return url;

@@ -52,10 +52,6 @@ describe('NoopLockService', () => {
     expect((await locks.inspect('a')).holders).toEqual([]);
   });
 
-  it('runs code with transaction: true without a transaction', async () => {
-    expect(await new NoopLockService().run('a', { transaction: true }, () => 'done')).toBe('done');
-  });
-
   it('gives fencing tokens that rise with every call', async () => {
     const locks = new NoopLockService();
     let last = 0n;
@@ -84,7 +80,7 @@ describe('NoopLockService', () => {
       expect(await locks.releaseReservation(target)).toBe(true);
       expect(await locks.extendReservation(target, { ttlMs: 1 })).toMatchObject({ key: 'a', owner: 'bob' });
       const runNested = (): Promise<string> => locks.runWithReservation(target, ({ key }) => key);
-      expect(await locks.runWithReservation(target, { transaction: true }, runNested)).toBe('a');
+      expect(await locks.runWithReservation(target, { waitMs: 0 }, runNested)).toBe('a');
     }
   });
 

@@ -4,8 +4,7 @@ import { MikroOrmModule } from '@mikro-orm/nestjs';
 import { EntityManager, MikroORM, PostgreSqlDriver } from '@mikro-orm/postgresql';
 import { LockModule } from 'nestjs-locked';
 import { RedisBackend } from 'nestjs-locked/redis';
-import { fromTransactionHost } from 'nestjs-locked/transactions';
-import { createTransactionHost } from './create-transaction-host.js';
+import { fenceTableSql } from 'nestjs-locked/transactions';
 import { Wallet } from './wallet.entity.js';
 import { WalletsController } from './wallets.controller.js';
 import { WalletsService } from './wallets.service.js';
@@ -27,7 +26,7 @@ import { WalletsService } from './wallets.service.js';
       inject: [ConfigService, EntityManager],
       useFactory: (config: ConfigService, em: EntityManager) => ({
         backend: new RedisBackend({ url: config.get('REDIS_URL', 'redis://localhost:6379') }),
-        transactions: fromTransactionHost(createTransactionHost(em), { createTable: true }),
+        isInTransaction: () => em.isInTransaction(),
       }),
     }),
   ],
@@ -39,5 +38,6 @@ export class AppModule implements OnModuleInit {
 
   async onModuleInit(): Promise<void> {
     await this.orm.schema.update({ safe: true });
+    await this.orm.em.getConnection().execute(fenceTableSql('postgres'));
   }
 }

@@ -18,13 +18,16 @@ export class WalletsService implements OnModuleInit {
 
   @Locked((id: number) => `wallet:${id}`)
   async deposit(id: number, amount: number): Promise<number> {
-    return this.connection.transaction(async (session) => {
-      await fence(session, { database: this.connection });
-      const wallet =
-        (await this.wallets.findById(id).session(session)) ?? new this.wallets({ _id: id });
-      wallet.balance += amount;
-      await wallet.save({ session });
-      return wallet.balance;
-    });
+    return this.connection.transaction(
+      async (session) => {
+        await fence(session, { database: this.connection });
+        const wallet =
+          (await this.wallets.findById(id).session(session)) ?? new this.wallets({ _id: id });
+        wallet.balance += amount;
+        await wallet.save({ session });
+        return wallet.balance;
+      },
+      { writeConcern: { w: 'majority' } },
+    );
   }
 }

@@ -1,15 +1,14 @@
-import { Module } from '@nestjs/common';
+import { Module, type OnModuleInit } from '@nestjs/common';
 import { ConfigModule, ConfigService } from '@nestjs/config';
 import { TypeOrmModule } from '@nestjs/typeorm';
 import { LockModule } from 'nestjs-locked';
 import { RedisBackend } from 'nestjs-locked/redis';
-import { fromTransactionHost } from 'nestjs-locked/transactions';
+import { fenceTableSql } from 'nestjs-locked/transactions';
 import { DataSource } from 'typeorm';
 import {
   addTransactionalDataSource,
   initializeTransactionalContext,
 } from 'typeorm-transactional';
-import { createTransactionHost } from './create-transaction-host.js';
 import { Wallet } from './wallet.entity.js';
 import { WalletsController } from './wallets.controller.js';
 import { WalletsService } from './wallets.service.js';
@@ -37,13 +36,17 @@ initializeTransactionalContext();
       inject: [ConfigService, DataSource],
       useFactory: (config: ConfigService, dataSource: DataSource) => ({
         backend: new RedisBackend({ url: config.get('REDIS_URL', 'redis://localhost:6379') }),
-        transactions: fromTransactionHost(createTransactionHost(dataSource), {
-          createTable: true,
-        }),
+        isInTransaction: () => dataSource.manager.queryRunner?.isTransactionActive === true,
       }),
     }),
   ],
   controllers: [WalletsController],
   providers: [WalletsService],
 })
-export class AppModule {}
+export class AppModule implements OnModuleInit {
+  constructor(private readonly dataSource: DataSource) {}
+
+  async onModuleInit(): Promise<void> {
+    await this.dataSource.query(fenceTableSql('postgres'));
+  }
+}

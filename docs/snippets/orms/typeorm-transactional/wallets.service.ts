@@ -1,15 +1,22 @@
 import { Injectable } from '@nestjs/common';
 import { InjectRepository } from '@nestjs/typeorm';
 import { Locked } from 'nestjs-locked';
-import { Repository } from 'typeorm';
+import { fence } from 'nestjs-locked/transactions';
+import { DataSource, Repository } from 'typeorm';
+import { Transactional } from 'typeorm-transactional';
 import { Wallet } from './wallet.entity.js';
 
 @Injectable()
 export class WalletsService {
-  constructor(@InjectRepository(Wallet) private readonly wallets: Repository<Wallet>) {}
+  constructor(
+    private readonly dataSource: DataSource,
+    @InjectRepository(Wallet) private readonly wallets: Repository<Wallet>,
+  ) {}
 
-  @Locked((id: number) => `wallet:${id}`, { transaction: true })
+  @Locked((id: number) => `wallet:${id}`)
+  @Transactional()
   async deposit(id: number, amount: number): Promise<number> {
+    await fence(this.dataSource.manager);
     const wallet = await this.wallets.findOneBy({ id });
     const balance = (wallet?.balance ?? 0) + amount;
     await this.wallets.save({ id, balance });

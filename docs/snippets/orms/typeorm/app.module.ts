@@ -1,4 +1,4 @@
-import { Module } from '@nestjs/common';
+import { Module, type OnModuleInit } from '@nestjs/common';
 import { ConfigModule, ConfigService } from '@nestjs/config';
 import { TypeOrmModule } from '@nestjs/typeorm';
 import { ClsPluginTransactional, TransactionHost } from '@nestjs-cls/transactional';
@@ -6,7 +6,7 @@ import { TransactionalAdapterTypeOrm } from '@nestjs-cls/transactional-adapter-t
 import { ClsModule } from 'nestjs-cls';
 import { LockModule } from 'nestjs-locked';
 import { PostgresBackend } from 'nestjs-locked/postgres';
-import { fromTransactionHost } from 'nestjs-locked/transactions';
+import { fenceTableSql } from 'nestjs-locked/transactions';
 import { DataSource } from 'typeorm';
 import { Wallet } from './wallet.entity.js';
 import { WalletsController } from './wallets.controller.js';
@@ -38,11 +38,17 @@ import { WalletsService } from './wallets.service.js';
           url: config.getOrThrow<string>('DATABASE_URL'),
           createTable: true,
         }),
-        transactions: fromTransactionHost(txHost, { createTable: true }),
+        isInTransaction: () => txHost.isTransactionActive(),
       }),
     }),
   ],
   controllers: [WalletsController],
   providers: [WalletsService],
 })
-export class AppModule {}
+export class AppModule implements OnModuleInit {
+  constructor(private readonly dataSource: DataSource) {}
+
+  async onModuleInit(): Promise<void> {
+    await this.dataSource.query(fenceTableSql('postgres'));
+  }
+}

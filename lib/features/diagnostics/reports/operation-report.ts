@@ -21,7 +21,7 @@ export const OTHER_OPERATIONS = '(others)';
  * | `busy`     | was refused or skipped as it had asked, or was canceled after a short wait                |
  * | `timedOut` | was willing to wait, and has given up                                                     |
  * | `lost`     | has lost its lock, or was removed from the queue by force                                 |
- * | `failed`   | has failed with another error of this package, or its transaction could not begin         |
+ * | `failed`   | has failed with another error of this package                                             |
  */
 export const OUTCOMES = ['ran', 'busy', 'timedOut', 'lost', 'failed'] as const;
 export type Outcome = (typeof OUTCOMES)[number];

@@ -1,5 +1,5 @@
 import { INTERNALS } from '../../../core/api/internals.js';
-import { INTERNAL_KEY_PREFIX } from '../../../core/api/keys.js';
+import { TICK_KEY_PREFIX } from '../../../core/api/keys.js';
 import type { TickOutcome } from '../../../core/api/lock-event.interface.js';
 import type { TaskRuntime } from '../../../core/api/lock-manager-internals.interface.js';
 import type { Lock } from '../../../core/api/lock.interface.js';
@@ -113,7 +113,7 @@ export class TickRunner {
     const { entry, window, catchUpLeftMs } = run;
     const { closesAt, closesEverywhereAt = closesAt } = window;
     const giveUpAt = Math.min(closesAt, runtime.clock.wall() + catchUpLeftMs);
-    const key = `${INTERNAL_KEY_PREFIX}tick:${this.reporter.getRunName(entry)}`;
+    const key = `${TICK_KEY_PREFIX}${this.reporter.getRunName(entry)}`;
     const isLate = (): boolean => runtime.clock.wall() >= closesAt;
     // The run is recorded as missed if it is late after a recent backend failure. If only this process was blocked,
     // the run may still start.

@@ -58,9 +58,8 @@ export function recognizeMysql2(candidate: object): SqlClient | undefined {
     expected: 'a connection of the pool, after beginTransaction()',
     isInTransaction: () => candidate.getConnection === undefined,
     wasAutocommitted(result) {
-      // A result begins with the rows, or with the header of a write. The first statement of the fence is a write.
-      const [first] = Array.isArray(result) ? result : [];
-      return !Array.isArray(first) && (Number(first?.serverStatus) & IN_TRANSACTION) === 0;
+      const [header] = Array.isArray(result) ? result : [];
+      return (Number(header?.serverStatus) & IN_TRANSACTION) === 0;
     },
     dialect: 'mysql',
     query: (sql, values) => (candidate.promise?.() ?? candidate).query(sql, values),

@@ -2,8 +2,7 @@
 // describes.
 import { hasMethods } from './has-methods.js';
 
-/** @internal */
-export type Document = Record<string, unknown>;
+type Document = Record<string, unknown>;
 
 /**
  * The public members of the driver's `ClientSession` that the fence uses. Mongoose has the same class.
@@ -22,20 +21,10 @@ export interface Session {
  */
 export interface Database {
   readonly databaseName: string;
-  collection(name: string): FenceCollection;
-  command(command: Document, options: Document): Promise<Document>;
+  collection(name: string): {
+    findOneAndUpdate(filter: Document, update: Document, options: Document): Promise<Document | null>;
+  };
   listCollections(filter: Document, options: Document): { toArray(): Promise<unknown[]> };
-}
-
-/**
- * The methods of the driver's `Collection` that the fence uses.
- *
- * @internal
- */
-export interface FenceCollection {
-  insertOne(document: Document, options: Document): Promise<unknown>;
-  findOneAndUpdate(filter: Document, update: Document, options: Document): Promise<Document | null>;
-  deleteMany(filter: Document, options: Document): Promise<{ readonly deletedCount: number }>;
 }
 
 /** @internal */

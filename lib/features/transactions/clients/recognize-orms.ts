@@ -1,10 +1,10 @@
-// Each function returns the OrmClient for an object of one ORM, and undefined for any other object. Its interface lists
+// Each function returns the SqlClient for an object of one ORM, and undefined for any other object. Its interface lists
 // the public members that it uses. It recognizes the object by a value, because the mocks of a test have all methods.
 import { hasMethod, isObject } from '../../../utils/validate-options.js';
 import { hasMethods } from './has-methods.js';
-import type { SqlDialect } from '../fence.sql.js';
+import type { SqlDialect } from '../fence.types.js';
 import { findDialect, replaceNumberedParameters } from '../sql-dialects.js';
-import type { OrmClient } from './sql-client.interface.js';
+import type { SqlClient } from './sql-client.interface.js';
 
 interface TypeOrmDataSource {
   readonly options?: { readonly type?: unknown; readonly schema?: unknown };
@@ -21,12 +21,11 @@ interface TypeOrm extends TypeOrmDataSource {
 }
 
 /** @internal */
-export function recognizeTypeOrm(candidate: object): OrmClient | undefined {
+export function recognizeTypeOrm(candidate: object): SqlClient | undefined {
   if (!hasMethods<TypeOrm>(candidate, 'query')) return undefined;
   const { type, schema } = (candidate.dataSource ?? candidate.connection ?? candidate).options ?? {};
   if (typeof type !== 'string') return undefined;
   return {
-    orm: 'TypeORM',
     expected: 'the EntityManager that transaction() passes to its callback, or a QueryRunner after startTransaction()',
     isInTransaction: () => (candidate.queryRunner ?? candidate).isTransactionActive === true,
     dialect: findDialect(type),
@@ -41,11 +40,10 @@ interface Prisma {
 }
 
 /** @internal */
-export function recognizePrisma(candidate: object): OrmClient | undefined {
+export function recognizePrisma(candidate: object): SqlClient | undefined {
   if (!hasMethods<Prisma>(candidate, '$queryRawUnsafe')) return undefined;
   if (candidate[Symbol.toStringTag] !== 'PrismaClient') return undefined;
   return {
-    orm: 'Prisma',
     expected: 'the client that $transaction() passes to its callback',
     isInTransaction: () => !hasMethod(candidate, '$connect'),
     dialect: undefined,
@@ -65,13 +63,12 @@ const DRIZZLE_DIALECTS = new Map<unknown, SqlDialect>([
 ]);
 
 /** @internal */
-export function recognizeDrizzle(candidate: object): OrmClient | undefined {
+export function recognizeDrizzle(candidate: object): SqlClient | undefined {
   const [dialect] = getClasses(candidate).flatMap(
     (type) => DRIZZLE_DIALECTS.get(Reflect.get(type, DRIZZLE_KIND)) ?? [],
   );
   if (dialect === undefined || !hasMethods<Drizzle>(candidate, 'execute')) return undefined;
   return {
-    orm: 'Drizzle',
     expected: 'the object that transaction() passes to its callback',
     isInTransaction: () => hasMethod(candidate, 'rollback'),
     dialect,
@@ -80,8 +77,8 @@ export function recognizeDrizzle(candidate: object): OrmClient | undefined {
 }
 
 /**
- * Writes the values into the statement, because only Drizzle's own `sql` template can bind them. The values are tokens,
- * UUIDs and results of `encodeKey`, so none has a character that needs escaping.
+ * Writes the values into the statement, because only Drizzle's own `sql` template can bind them. The values are tokens
+ * and results of `encodeKey`, so none has a character that needs escaping.
  */
 function inlineValues(sql: string, values: readonly string[]): string {
   if (values.some((value) => /['\\]/.test(value))) throw new Error('A value of the fence has not been encoded');
@@ -110,7 +107,7 @@ const KYSELY_DIALECTS = new Map<string, SqlDialect>([
 ]);
 
 /** @internal */
-export function recognizeKysely(candidate: object): OrmClient | undefined {
+export function recognizeKysely(candidate: object): SqlClient | undefined {
   if (!hasMethods<Kysely>(candidate, 'withoutPlugins', 'selectFrom', 'executeQuery')) return undefined;
   if (typeof candidate.isTransaction !== 'boolean') return undefined;
   const plain = candidate.withoutPlugins();
@@ -119,7 +116,6 @@ export function recognizeKysely(candidate: object): OrmClient | undefined {
   const example = plain.selectFrom('a').selectAll().limit(1).compile();
   const qualified = candidate.selectFrom('a').selectAll().compile();
   return {
-    orm: 'Kysely',
     expected: 'the object that transaction().execute() passes to its callback, or the result of startTransaction()',
     isInTransaction: () => candidate.isTransaction === true,
     dialect: KYSELY_DIALECTS.get(example.sql),
@@ -136,10 +132,9 @@ interface Knex {
 }
 
 /** @internal */
-export function recognizeKnex(candidate: object): OrmClient | undefined {
+export function recognizeKnex(candidate: object): SqlClient | undefined {
   if (!hasMethods<Knex>(candidate, 'raw') || typeof candidate.client?.dialect !== 'string') return undefined;
   return {
-    orm: 'Knex',
     expected: 'the object that transaction() passes to its callback, or resolves to',
     isInTransaction: () => candidate.isTransaction === true && !candidate.isCompleted?.(),
     dialect: findDialect(candidate.client.dialect),
@@ -158,7 +153,7 @@ interface MikroOrm {
 }
 
 /** @internal */
-export function recognizeMikroOrm(candidate: object): OrmClient | undefined {
+export function recognizeMikroOrm(candidate: object): SqlClient | undefined {
   if (!hasMethods<MikroOrm>(candidate, 'isInTransaction', 'getTransactionContext', 'getPlatform')) return undefined;
   const platform = candidate.getPlatform();
   if (!isObject(platform) || typeof candidate.isInTransaction() !== 'boolean') return undefined;
@@ -167,7 +162,6 @@ export function recognizeMikroOrm(candidate: object): OrmClient | undefined {
     ({ name }) => findDialect(name.replace(/Platform$/, '').toLowerCase()) ?? [],
   );
   return {
-    orm: 'MikroORM',
     expected: 'the EntityManager that transactional() passes to its callback, or one after begin()',
     isInTransaction: () => candidate.isInTransaction() === true,
     dialect,

@@ -1,5 +1,4 @@
-import type { SqlDialect } from '../fence.sql.js';
-import type { FenceQuery } from '../sql-fence.js';
+import type { SqlDialect } from '../fence.types.js';
 
 /**
  * What the public members of an object of an ORM or a driver tell.
@@ -9,19 +8,14 @@ import type { FenceQuery } from '../sql-fence.js';
 export interface SqlClient {
   /** What the object should be, for the error if it is no open transaction. */
   readonly expected: string;
-  /** Whether the object is an open transaction, as far as it tells before the first statement. */
-  isInTransaction(): boolean | Promise<boolean>;
-  /** For a driver that tells it only with a result: whether the statement of this result ran outside a transaction. */
+  /** Whether the object is an open transaction, as far as that is known before the write to this table of tokens. */
+  isInTransaction(table: string): boolean | Promise<boolean>;
+  /** For a driver that tells it only with a result: whether the write of this result ran outside a transaction. */
   wasAutocommitted?(result: unknown): boolean;
   /** The kind of database, or undefined if the object does not tell it. */
   readonly dialect: SqlDialect | undefined;
   /** The schema that the ORM is configured for, if it is a string. */
   readonly schema?: unknown;
   /** Runs a statement in the transaction. */
-  readonly query: FenceQuery;
-}
-
-/** @internal */
-export interface OrmClient extends SqlClient {
-  readonly orm: 'TypeORM' | 'Prisma' | 'Drizzle' | 'Kysely' | 'Knex' | 'MikroORM';
+  query(sql: string, values: string[]): Promise<unknown>;
 }

@@ -2,8 +2,8 @@ import { Logger, type OnModuleInit } from '@nestjs/common';
 import type { ModulesContainer } from '@nestjs/core';
 import { INTERNALS } from '../../../core/api/internals.js';
 import type { LockObserver } from '../../../core/api/lock-observer.interface.js';
+import { isRefusal } from '../../../core/api/assert-not-in-transaction.js';
 import { getLockModules } from '../../../get-lock-modules.util.js';
-import { isRefusal } from '../refusal.js';
 import { describeLockInTransaction, findLocksInTransactions } from './find-locks-in-transactions.js';
 
 const refusalLogger: LockObserver = {
@@ -14,14 +14,14 @@ const refusalLogger: LockObserver = {
 };
 
 /**
- * Makes a lock inside a transaction visible. A LockModule with the `transactions` option refuses such a lock, and this
- * class logs the refusal. For the other modules, it warns at startup about the order of the decorators.
+ * Makes a lock inside a transaction visible. A LockModule with the option `isInTransaction` refuses such a lock, and
+ * this class logs the refusal. For the other modules, it warns at startup about the order of the decorators.
  */
 export class TransactionExplorer implements OnModuleInit {
   constructor(private readonly modules: ModulesContainer) {}
 
   onModuleInit(): void {
-    const refusing = getLockModules(this.modules).filter(({ options }) => options.transactions !== undefined);
+    const refusing = getLockModules(this.modules).filter(({ options }) => options.isInTransaction !== undefined);
     for (const { service } of refusing) service?.[INTERNALS].addObserver(refusalLogger);
     const warnings = new Set(
       findLocksInTransactions(this.modules)

@@ -1,6 +1,6 @@
 import type { TransactionHost } from '@nestjs-cls/transactional';
 import type { TransactionalAdapterPrisma } from '@nestjs-cls/transactional-adapter-prisma';
-import { fence, fromTransactionHost } from 'nestjs-locked/transactions';
+import { fence } from 'nestjs-locked/transactions';
 import type { PrismaClient } from '../generated/prisma/index.js';
 
 export async function fencePrisma(prisma: PrismaClient): Promise<void> {
@@ -10,5 +10,5 @@ export async function fencePrisma(prisma: PrismaClient): Promise<void> {
   await prisma.$transaction((tx) => fence(tx));
 }
 
-export const createRunner = (txHost: TransactionHost<TransactionalAdapterPrisma<PrismaClient>>) =>
-  fromTransactionHost(txHost, { dialect: 'postgres' });
+export const fenceHost = (txHost: TransactionHost<TransactionalAdapterPrisma<PrismaClient>>) =>
+  fence(txHost.tx, { dialect: 'postgres' });

@@ -1,4 +1,5 @@
 import { createPool } from 'mysql2/promise';
+import { fenceTableSql, type SqlDialect } from 'nestjs-locked/transactions';
 import { startMariaDb } from '../../../support/servers/mariadb-server.js';
 import { startMongoDb } from '../../../support/servers/mongodb-server.js';
 import { startPostgres } from '../../../support/servers/postgres-server.js';
@@ -35,15 +36,16 @@ export async function startBankDatabase(kind: DatabaseKind): Promise<BankDatabas
   if (kind === 'postgres') {
     const server = await startPostgres();
     const query = async (sql: string): Promise<unknown> => (await server.admin.query(sql)).rows;
-    return createSqlDatabase(server.url, query, () => server.stop());
+    return createSqlDatabase('postgres', server.url, query, () => server.stop());
   }
   const server = await startMariaDb();
   const pool = createPool(server.url);
   const query = async (sql: string): Promise<unknown> => (await pool.query(sql))[0];
-  return createSqlDatabase(server.url, query, () => pool.end().finally(() => server.stop()));
+  return createSqlDatabase('mysql', server.url, query, () => pool.end().finally(() => server.stop()));
 }
 
 function createSqlDatabase(
+  dialect: SqlDialect,
   url: string,
   query: (sql: string) => Promise<unknown>,
   stop: () => Promise<void>,
@@ -51,6 +53,7 @@ function createSqlDatabase(
   return {
     url,
     async create(accounts) {
+      await query(fenceTableSql(dialect));
       await query('CREATE TABLE accounts (id int PRIMARY KEY, balance int)');
       await query('CREATE TABLE ledger (id serial PRIMARY KEY, transfer int, account int, amount int)');
       await query(`INSERT INTO accounts VALUES ${accounts.map(({ id, balance }) => `(${id}, ${balance})`).join()}`);
@@ -67,6 +70,7 @@ async function startMongoDatabase(): Promise<BankDatabase> {
   return {
     url: server.url,
     async create(accounts) {
+      await database.createCollection('nestjs_locked_fences');
       await database.createCollection('ledger');
       await database.collection('accounts').insertMany(accounts.map((account) => ({ ...account })));
     },

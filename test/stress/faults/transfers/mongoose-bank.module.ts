@@ -2,10 +2,10 @@ import { type DynamicModule, Injectable, Module } from '@nestjs/common';
 import { ClsPluginTransactional, Transactional, TransactionHost } from '@nestjs-cls/transactional';
 import { TransactionalAdapterMongoose } from '@nestjs-cls/transactional-adapter-mongoose';
 import { getConnectionToken, InjectModel, MongooseModule } from '@nestjs/mongoose';
-import { type Connection, type Model, Schema } from 'mongoose';
+import { type Model, Schema } from 'mongoose';
 import { ClsModule } from 'nestjs-cls';
 import { LockModule, type LockManagerOptions } from 'nestjs-locked';
-import { fromTransactionHost } from 'nestjs-locked/transactions';
+import { fence } from 'nestjs-locked/transactions';
 import type { MongooseAdapter } from '../../../support/applications/create-transaction-host.js';
 import type { Account, LedgerEntry } from './databases.js';
 import { AccountsService, LedgerService, type Transfer } from './transfers.service.js';
@@ -21,6 +21,10 @@ class MongooseAccountsService implements AccountsService {
     @InjectModel('Account') private readonly accounts: Model<Account>,
     private readonly txHost: TransactionHost<MongooseAdapter>,
   ) {}
+
+  async fence(): Promise<void> {
+    await fence(this.txHost.tx, { database: this.accounts.db });
+  }
 
   async getBalance(id: number): Promise<number> {
     return (await this.accounts.findOne({ id }).session(this.txHost.tx).orFail()).balance;
@@ -60,10 +64,10 @@ export class MongooseBankModule {
         MongooseModule.forFeature(MODELS),
         ClsModule.forRoot({ plugins: [new ClsPluginTransactional({ adapter })] }),
         LockModule.forRootAsync({
-          inject: [TransactionHost, getConnectionToken()],
-          useFactory: (txHost: TransactionHost, database: Connection) => ({
+          inject: [TransactionHost],
+          useFactory: (txHost: TransactionHost) => ({
             ...locks,
-            transactions: fromTransactionHost(txHost, { database }),
+            isInTransaction: () => txHost.isTransactionActive(),
           }),
         }),
       ],

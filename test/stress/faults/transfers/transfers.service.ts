@@ -1,4 +1,5 @@
 import { Injectable } from '@nestjs/common';
+import { Transactional } from '@nestjs-cls/transactional';
 import { Locked } from 'nestjs-locked';
 
 export interface Transfer {
@@ -16,6 +17,8 @@ export abstract class FraudService {
 }
 
 export abstract class AccountsService {
+  /** Calls `fence()` with the transaction of the running code. */
+  abstract fence(): Promise<void>;
   abstract getBalance(id: number): Promise<number>;
   abstract setBalance(id: number, balance: number): Promise<void>;
 }
@@ -34,8 +37,10 @@ export class TransfersService {
   ) {}
 
   /** Checks the funds last, so that a declined transfer has writes to roll back. */
-  @Locked(({ from, to }: Transfer) => [`account:${from}`, `account:${to}`], { transaction: true })
+  @Locked(({ from, to }: Transfer) => [`account:${from}`, `account:${to}`], { onLost: 'ignore' })
+  @Transactional()
   async transfer(transfer: Transfer): Promise<void> {
+    await this.accounts.fence();
     const { from, to, amount } = transfer;
     const fromBalance = await this.accounts.getBalance(from);
     const toBalance = await this.accounts.getBalance(to);

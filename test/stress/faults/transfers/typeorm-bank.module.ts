@@ -4,7 +4,7 @@ import { TransactionalAdapterTypeOrm } from '@nestjs-cls/transactional-adapter-t
 import { TypeOrmModule } from '@nestjs/typeorm';
 import { ClsModule } from 'nestjs-cls';
 import { LockModule, type LockManagerOptions } from 'nestjs-locked';
-import { fromTransactionHost } from 'nestjs-locked/transactions';
+import { fence } from 'nestjs-locked/transactions';
 import { Column, DataSource, Entity, PrimaryColumn, PrimaryGeneratedColumn } from 'typeorm';
 import { AccountsService, LedgerService, type Transfer } from './transfers.service.js';
 
@@ -35,6 +35,10 @@ class LedgerEntry {
 @Injectable()
 class TypeOrmAccountsService implements AccountsService {
   constructor(private readonly txHost: TransactionHost<TransactionalAdapterTypeOrm>) {}
+
+  async fence(): Promise<void> {
+    await fence(this.txHost.tx);
+  }
 
   async getBalance(id: number): Promise<number> {
     return (await this.txHost.tx.findOneByOrFail(Account, { id })).balance;
@@ -69,7 +73,7 @@ export class TypeOrmBankModule {
           inject: [TransactionHost],
           useFactory: (txHost: TransactionHost) => ({
             ...locks,
-            transactions: fromTransactionHost(txHost, { createTable: true }),
+            isInTransaction: () => txHost.isTransactionActive(),
           }),
         }),
       ],

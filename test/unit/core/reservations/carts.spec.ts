@@ -1,7 +1,7 @@
 import assert from 'node:assert';
 import { describe, expect, it } from '@jest/globals';
 import type { ReservationRequest, ReservationResponse } from '../../../../lib/backends/index.js';
-import { LockConfigError, type LockManager, type TransactionRunner } from '../../../../lib/core/index.js';
+import { LockConfigError, type LockManager } from '../../../../lib/core/index.js';
 import {
   FaultyNetwork,
   getRetainedState,
@@ -16,20 +16,15 @@ const ANN = { owner: 'ann', ttlMs: 60_000 };
 const BEN = { owner: 'ben', ttlMs: 60_000 };
 const CART = SEATS.map((key) => ({ key, owner: 'ann' }));
 
-/** Starts a process that awaits `link.before` before each request about a reservation, and records its transactions. */
+/** Starts a process that awaits `link.before` before each request about a reservation. */
 function startProcess(world: TestCluster) {
   const link = { before: (_request: ReservationRequest): unknown => undefined };
   const updateReservation = async (request: ReservationRequest): Promise<ReservationResponse> => {
     await link.before(request);
     return world.memory.updateReservation(request);
   };
-  const fenced: string[][] = [];
-  const transactions: TransactionRunner = {
-    assertNotInTransaction: () => undefined,
-    run: (lock, body) => (fenced.push([...lock.fencingTokens.keys()]), body()),
-  };
   const backend = Object.assign(new FaultyNetwork(world.memory), { updateReservation });
-  return { ...world.process({ backend, transactions }), link, fenced };
+  return { ...world.process({ backend }), link };
 }
 
 function start() {
@@ -150,27 +145,23 @@ describe('a list of reservations', () => {
 });
 
 describe('runWithReservation with a cart', () => {
-  const PAY = { additionalKeys: 'wallet', transaction: true, waitMs: 30_000 };
+  const PAY = { additionalKeys: 'wallet', waitMs: 30_000 };
 
-  it('fences the seats and the wallet in one transaction, which a locked method can join', async () => {
-    const { fenced, locks } = start().one;
+  it('has the tokens of the seats and the wallet in one lock, which a locked method can reenter', async () => {
+    const { locks } = start().one;
     await locks.reserve(SEATS, ANN);
     const keys = await locks.runWithReservation(CART, PAY, (lock) =>
-      locks.run('wallet', { reentrant: true }, () => lock.keys),
+      locks.run('wallet', { reentrant: true }, () => [lock.keys, [...lock.fencingTokens.keys()]]),
     );
-    expect([keys, ...fenced]).toEqual([0, 1].map(() => ['seat:1', 'seat:2', 'seat:3', 'wallet']));
+    expect(keys).toEqual([0, 1].map(() => ['seat:1', 'seat:2', 'seat:3', 'wallet']));
     expect([await getOwners(locks), getRetainedState(locks)]).toEqual(['ann ann ann', NO_RETAINED_STATE]);
   });
 
-  it('refuses a nested run whose transaction would not fence the outer reservation', async () => {
+  it('allows a nested run for other reservations', async () => {
     const { locks } = start().one;
     await locks.reserve(SEATS, ANN);
-    const nest = (transaction: boolean): Promise<number> =>
-      locks.runWithReservation(CART.slice(0, 1), () =>
-        locks.runWithReservation(CART.slice(1), { transaction }, () => 1),
-      );
-    await expect(nest(true)).rejects.toThrow(/would not fence .*"seat:3".*one list/);
-    expect(await nest(false)).toBe(1);
+    const runNested = (): Promise<number> => locks.runWithReservation(CART.slice(1), () => 1);
+    expect(await locks.runWithReservation(CART.slice(0, 1), runNested)).toBe(1);
   });
 
   it('says that the wallet must not be locked around the call', async () => {
@@ -184,7 +175,7 @@ describe('runWithReservation with a cart', () => {
     await locks.reserve(SEATS, ANN);
     await locks.acquire('wallet');
     trackPromise(locks.acquire('wallet'));
-    await expect(locks.runWithReservation(CART, { ...PAY, transaction: false }, () => 0)).rejects.toThrow(/maxWaiters/);
+    await expect(locks.runWithReservation(CART, PAY, () => 0)).rejects.toThrow(/maxWaiters/);
     await expect(locks.run(['order', 'wallet'], () => 0)).rejects.toThrow(/maxWaiters/);
   });
 

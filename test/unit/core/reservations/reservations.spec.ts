@@ -11,7 +11,6 @@ import {
   type LockManager,
   type LockManagerOptions,
   type Reservation,
-  type TransactionRunner,
 } from '../../../../lib/core/index.js';
 import {
   FaultyNetwork,
@@ -205,8 +204,8 @@ describe('invalid input', () => {
         locks.releaseReservation(target as never),
         locks.runWithReservation(target as never, () => undefined),
       ]),
-      ...[{ waitMs: -1 }, { additionalKeys: 1 }, { mode: 'shared' }, { leaseMs: 1 }, { transaction: true }, null].map(
-        (bad) => locks.runWithReservation(ANN, bad as never, () => undefined),
+      ...[{ waitMs: -1 }, { additionalKeys: 1 }, { mode: 'shared' }, { leaseMs: 1 }, null].map((bad) =>
+        locks.runWithReservation(ANN, bad as never, () => undefined),
       ),
       locks.runWithReservation(ANN, {} as never),
       locks.releaseReservation(ANN, TTL as never),
@@ -402,19 +401,13 @@ describe('runWithReservation', () => {
     expect(getRetainedState(locks)).toEqual(NO_RETAINED_STATE);
   });
 
-  it('runs in a transaction, and is refused inside a transaction or a lock on its key', async () => {
+  it('is refused inside a transaction or a lock on its key', async () => {
     let isInTransaction = false;
-    const transactions: TransactionRunner = {
-      assertNotInTransaction: () => assert(!isInTransaction, new LockConfigError('in a transaction')),
-      run: (_, body) => {
-        isInTransaction = true;
-        return body();
-      },
-    };
-    const { locks } = startProcess(new TestCluster(), { transactions });
+    const { locks } = startProcess(new TestCluster(), { isInTransaction: () => isInTransaction });
     await reserve(locks);
-    await locks.runWithReservation(ANN, { transaction: true }, async () => {
-      await expect(locks.runWithReservation({ ...ANN, key: 'b' }, hang)).rejects.toThrow('in a transaction');
+    await locks.runWithReservation(ANN, async () => {
+      isInTransaction = true;
+      await expect(locks.runWithReservation({ ...ANN, key: 'b' }, hang)).rejects.toThrow('inside an open transaction');
       await expect(locks.runWithReservation(ANN, hang)).rejects.toThrow('Remove the outer lock');
       expect(await locks.run('a', { reentrant: true }, () => 'nested')).toBe('nested');
       expect(await locks.releaseReservation(ANN)).toBe(true);

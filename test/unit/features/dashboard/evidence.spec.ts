@@ -7,6 +7,7 @@ import {
   JobScheduler,
   LeaderElection,
   type Lock,
+  LockConfigError,
   Locked,
   LockModule,
   type LockModuleOptions,
@@ -16,6 +17,7 @@ import {
 import type { LockBackend } from 'nestjs-locked/backend';
 import { LockDashboardModule } from 'nestjs-locked/dashboard';
 import { MemoryBackend } from 'nestjs-locked/memory';
+import { fence } from 'nestjs-locked/transactions';
 import { LockDashboardService } from '../../../../lib/features/dashboard/lock-dashboard.service.js';
 import type { CallerView, ViewModel } from '../../../../lib/features/diagnostics/survey/survey.interface.js';
 import { advanceSeconds, freezeTime, LogCollector } from '../../../support/applications/apps.js';
@@ -240,10 +242,10 @@ describe('the page', () => {
     expect((await web.summarize()).slice(1)).toEqual(['warning timeouts', 'notice long-hold']);
   });
 
-  it('counts the calls whose transaction cannot begin', async () => {
-    const run = (): Promise<never> => Promise.reject(new Error('no route to postgres://app:sesame@db'));
-    const web = await start([], { transactions: { assertNotInTransaction: () => undefined, run } });
-    void trackPromise(web.locks.run('order:1', { transaction: true }, hang));
+  it('counts the calls whose fence fails', async () => {
+    const query = (): Promise<never> => Promise.reject(new LockConfigError('no route to postgres://app:sesame@db'));
+    const web = await start();
+    void trackPromise(web.locks.run('order:1', () => fence({ dialect: 'postgres', query })));
     await pass(6);
     const { findings } = await web.look();
     expect(findings).toMatchObject([{ severity: 'warning', sentence: expect.stringMatching(/1 call.+no route/) }]);

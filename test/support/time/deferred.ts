@@ -1,8 +1,4 @@
-/**
- * A promise with the functions that settle it, like the result of `Promise.withResolvers()`, which Node.js 20 lacks.
- *
- * @internal
- */
+/** A promise with the functions that settle it, like that of `Promise.withResolvers()`, which Node.js 20 lacks. */
 export class Deferred<T = void> {
   resolve: (value: T | PromiseLike<T>) => void = () => undefined;
   reject: (error: unknown) => void = () => undefined;

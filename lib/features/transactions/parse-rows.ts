@@ -2,31 +2,6 @@ import { LockConfigError } from '../../errors/lock-config.error.js';
 import { formatValue } from '../../errors/messages.js';
 
 /**
- * A row of the table of fencing tokens, with each value as text.
- *
- * @internal
- */
-export interface FenceRow {
-  readonly encodedKey: string;
-  readonly mode: string;
-  readonly token: string;
-  readonly writer: string;
-  /** The storage engine of the table, if the statement has selected it. */
-  readonly engine: string | undefined;
-}
-
-/**
- * Returns the rows of the table of fencing tokens in the result of a statement.
- *
- * @internal
- */
-export function parseFenceRows(result: unknown): FenceRow[] {
-  return parseRows(result).map(([encodedKey = '', mode = '', token = '', writer = '', engine]) => {
-    return { encodedKey, mode, token, writer, engine };
-  });
-}
-
-/**
  * Returns the values of each row in the result of a statement, as text. Depending on the client, the result is an array
  * of rows, an object with a `rows` property, or a tuple of the rows and metadata.
  *
@@ -36,9 +11,7 @@ export function parseFenceRows(result: unknown): FenceRow[] {
 export function parseRows(result: unknown): string[][] {
   const rows = typeof result === 'object' && result !== null && 'rows' in result ? result.rows : result;
   if (!Array.isArray(rows)) {
-    throw new LockConfigError(
-      `FencedTransactions and fence: query must return the rows of a SELECT, not ${formatValue(result)}`,
-    );
+    throw new LockConfigError(`fence(): query must return the rows of its statement, not ${formatValue(result)}`);
   }
   // Columns are read by position, because clients may rename them, for example to camel case.
   return (Array.isArray(rows[0]) ? rows[0] : rows).map((row: object) => Object.values(row).map(convertToText));
