@@ -1,6 +1,7 @@
 import { beforeEach, expect, it } from '@jest/globals';
 import { DataSource } from 'typeorm';
 import { type Lock, LockManager } from 'nestjs-locked';
+import { MemoryBackend } from 'nestjs-locked/memory';
 import { fence, fenceTableSql } from 'nestjs-locked/transactions';
 import { loadSqlite, type SqliteDatabase } from '../../../lib/backends/sqlite/sqlite.driver.js';
 import { BrokenBackend } from '../../../demo/break-the-lock/broken.backend.js';
@@ -75,6 +76,22 @@ describeWithSqlite(import.meta.filename, 'a fenced transaction in SQLite', () =>
     expect(await Promise.all(calls)).toEqual([refusal, refusal, refusal]);
     expect(await query(`SELECT * FROM ${TABLE}`, [])).toEqual([]);
     await write(lock, 'next');
+  });
+
+  it('of TypeORM, which has one connection, is rolled back alone if all calls have the same key', async () => {
+    const typeOrm = new DataSource({ type: 'better-sqlite3', database: ':memory:', driver: await driverOfTypeOrm() });
+    await typeOrm.initialize();
+    for (const sql of [fenceTableSql('sqlite'), 'CREATE TABLE note (text)']) await typeOrm.query(sql);
+    const locks = new LockManager({ backend: new MemoryBackend() });
+    const insert = (text: string): Promise<void> =>
+      typeOrm.transaction(async (manager) => {
+        await fence(manager);
+        await manager.query('INSERT INTO note VALUES (?)', [text]);
+        if (text === 'declined') throw new Error(text);
+      });
+    await Promise.allSettled(['first', 'declined', 'last'].map((text) => locks.run('database', () => insert(text))));
+    expect(await typeOrm.query('SELECT text FROM note')).toEqual([{ text: 'first' }, { text: 'last' }]);
+    await typeOrm.destroy();
   });
 
   it('of TypeORM is refused after a later holder', async () => {
