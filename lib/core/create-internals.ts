@@ -39,6 +39,9 @@ function createTaskRuntime(runtime: Runtime, lifecycle: Lifecycle): TaskRuntime 
     clock,
     random,
     closingSignal,
+    get lastFailedAttemptAt() {
+      return runtime.lastFailedAttemptAt;
+    },
     get hasClosed() {
       return runtime.stage === 'closed';
     },

@@ -205,8 +205,8 @@ export class LockManager {
    *
    * `lock.signal` aborts when the leader has to stop: the lock was lost, `options.signal` aborted, or the lock manager
    * is closing. Stop your work then, and return from `body`. The next leader starts when `body` has returned or the
-   * lease has expired. After a loss, this process competes again, and may call `body` again. `lock.signal` also aborts
-   * after `body` has returned, which stops any background work.
+   * backend has let the key expire. After a loss, this process competes again, and may call `body` again.
+   * `lock.signal` also aborts after `body` has returned, which stops any background work.
    *
    * ```ts
    * await locks.runAsLeader('invoices', async (lock) => {
@@ -230,7 +230,8 @@ export class LockManager {
    * and any process can extend or release it. An owner that already has the reservation gets it again, unchanged.
    *
    * @throws LockBackendError if the backend did not respond, or the lock manager is closed. The key may still have been
-   * reserved. Repeat the call with the same owner to find out.
+   * reserved. Repeat the call with the same owner to find out. Without `owner`, the reservation of a failed call
+   * is withdrawn in the background, with retries for twice `leaseMs`.
    * @throws LockConfigError if the key or an option is invalid, or the backend does not support reservations.
    */
   reserve(key: string, options: ReserveOptions): Promise<ReserveResult>;
@@ -243,7 +244,7 @@ export class LockManager {
    * created, unless the backend has confirmed or extended that since, as it does for a repeated request.
    *
    * @throws the errors of `reserve` for one key. After a LockBackendError or a crash, some keys may stay reserved until
-   * their time is over. Repeat the call with the same owner, or release them.
+   * their time is over. If you have set `owner`, repeat the call with it, or release them.
    * @experimental A minor version may change the call with a list. The call for one key is stable.
    */
   reserve(keys: readonly string[], options: ReserveOptions): Promise<ReserveManyResult>;

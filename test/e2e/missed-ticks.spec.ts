@@ -194,6 +194,56 @@ describe('a job with @OnOneInstance', () => {
     );
   });
 
+  it.each([
+    { periodS: 5, backAt: '05:59:22', runs: ['24 05:59:20'], skipped: 3 },
+    { periodS: 2, backAt: '05:59:06', runs: ['24 05:59:06'], skipped: 2 },
+  ])('runs only the latest of its ticks every $periodS s if only their locks have failed', async (each) => {
+    const job = shop.job({}, `*/${each.periodS} * * * * *`);
+    await shop.add(job);
+    await shop.start(job);
+    for (const { network } of shop.replicas) network.fault = (call) => (call === 'attempt' ? 'reply lost' : 'none');
+    await passUntil(`24 ${each.backAt}`);
+    for (const { network } of shop.replicas) network.fault = () => 'none';
+    await pass(1.5 * SECOND);
+    expect([shop.runs, shop.log.errors]).toEqual([each.runs, []]);
+    expect(shop.events.filter(({ outcome }) => outcome === 'skipped')).toHaveLength(each.skipped);
+  });
+
+  it('does not run a tick that it has won with a write from before an outage', async () => {
+    const memory = new MemoryBackend({ expires: true });
+    shop = new Shop(memory);
+    await shop.start(shop.job({}, '*/5 * * * * *'));
+    const { network } = shop.replicas[0]!;
+    jest.spyOn(memory.records, 'read').mockImplementationOnce((name) => {
+      network.fault = () => 'not sent';
+      return memory.records.read(name);
+    });
+    await passUntil('24 05:59:21');
+    network.fault = () => 'none';
+    await pass(3 * SECOND);
+    expect(shop.runs).toEqual(['24 05:59:20']);
+  });
+
+  it('runs only the latest tick if its requests have waited behind the failing ones of another lock', async () => {
+    const locks = (await shop.start(shop.job({}, '*/2 * * * * *'))).get(LockService);
+    const { network } = shop.replicas[0]!;
+    const recovery = new Promise<void>((resolve) => setTimeout(resolve, 3.5 * SECOND));
+    network.fault = () => recovery;
+    await passUntil('24 05:59:03');
+    network.fault = () => 'reply lost';
+    const other = locks.run('other', () => undefined);
+    network.fault = () => recovery;
+    await Promise.all([other, passUntil('24 05:59:05')]);
+    expect(shop.runs).toEqual(['24 05:59:04']);
+  });
+
+  it('runs all ticks on a backend that grants each lock only after the next tick', async () => {
+    await shop.start(shop.job({}, '*/2 * * * * *'));
+    shop.replicas[0]!.network.fault = () => new Promise((resolve) => setTimeout(resolve, 3 * SECOND));
+    await passUntil('24 05:59:10');
+    expect(shop.runs).toEqual(['24 05:59:02', '24 05:59:04', '24 05:59:06']);
+  });
+
   it('reports a tick for which the backend refuses the login', async () => {
     await shop.start(shop.job());
     const error = new LockConfigError('wrong password');

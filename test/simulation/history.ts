@@ -34,14 +34,14 @@ export type Fault =
   | (typeof COMMON_FAULTS)[number]
   | ('executed late' | 'server clock set')
   | ('failover' | 'restarted empty' | 'new epoch' | 'scripts flushed')
-  | ('standby lagging' | 'standby promoted')
+  | ('standby lagging' | 'standby promoted' | 'forced release')
   | ('election' | 'server down' | 'server cut off' | 'server lagging')
   | ('session expired' | 'session moved' | 'empty queue removed');
 
 /** The facts of each kind of entry. `now` is the monotonic clock of the process. */
 interface EventDetails {
   /** A process has started. `latencyMs` is the longest time of a message to the store or back. */
-  readonly started: { readonly process: string; readonly latencyMs: number };
+  readonly started: { readonly process: string; readonly backend: string; readonly latencyMs: number };
   /** A process runs again after it was blocked or suspended. */
   readonly woke: { readonly process: string; readonly now: number };
   /** A fault was injected. Without `process`, it happened to the store, and so to all processes. */
@@ -53,7 +53,7 @@ interface EventDetails {
   /** From here on, no claim of a dead process is left in a queue either. */
   readonly stabilized: object;
 
-  /** A caller requests keys. `calm`: no fault can happen to it. */
+  /** A caller requests keys. `calm`: no fault can happen to it. `hasBody`: it calls `run`, and not `acquire`. */
   readonly requested: {
     readonly caller: string;
     readonly process: string;
@@ -62,6 +62,7 @@ interface EventDetails {
     readonly waitMs: number;
     readonly maxHoldMs: number;
     readonly calm: boolean;
+    readonly hasBody: boolean;
   };
   readonly refused: {
     readonly caller: string;
@@ -79,6 +80,7 @@ interface EventDetails {
     readonly key: string;
     readonly maxHolders: number;
     readonly token: bigint;
+    readonly now: number;
     readonly waitedMs: number;
     readonly held: boolean;
     readonly lostBy: LossReason | undefined;
@@ -160,6 +162,10 @@ interface EventDetails {
     readonly key: string;
     readonly status?: ClaimStatus;
   };
+  /** Redis has run a renewal. Its data shows whether the claim had an unexpired lease before and after that. */
+  readonly renewalExecuted: { readonly claim: string; readonly wasAlive: boolean; readonly isAlive: boolean };
+  /** The store has removed a claim by force. */
+  readonly evicted: { readonly claim: string; readonly key: string; readonly sequence: bigint };
   /** A lock manager begins to close, and has closed its backend. */
   readonly closing: { readonly process: string };
   readonly closed: { readonly process: string };

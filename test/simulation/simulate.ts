@@ -107,7 +107,7 @@ class SimulationRun {
     for (const key of KEYS) {
       const caller = `healer of ${key}`;
       this.open.set(caller, healer);
-      const limits = { waitMs: Infinity, maxHoldMs: Infinity, calm: true };
+      const limits = { waitMs: Infinity, maxHoldMs: Infinity, calm: true, hasBody: false };
       this.history.record('requested', {
         caller,
         process: healer.name,

@@ -213,6 +213,8 @@ export class RedisRouter implements RedisTransport {
   /** Forgets a server that has failed, for all its buckets, because another server may have taken its place. */
   private forgetServerAndThrow(address: string, error: Error): never {
     if (/^(NOSCRIPT|TRYAGAIN|MOVED|ASK)/.test(error.message)) throw error;
+    // A server that forbids INFO still has its buckets, and a health check may ask again every few seconds.
+    if (/NOPERM.*'info'/.test(error.message)) throw error;
     this.failedAddress = address;
     this.primaries = undefined;
     for (const [bucket, server] of this.addressByBucket) if (server === address) this.addressByBucket.delete(bucket);

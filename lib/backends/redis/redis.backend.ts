@@ -7,7 +7,6 @@ import type {
   ReservationResponse,
 } from '../../core/contract/lock-backend.interface.js';
 import type { RecordStore } from '../../core/contract/record-store.interface.js';
-import { LockConfigError } from '../../errors/lock-config.error.js';
 import { type Clock, type Random, systemClock, systemRandom } from '../../utils/clock.js';
 import { ResponseTimeouts } from '../../utils/response-timeouts.js';
 import { CLUSTER_BUCKET_COUNT, getClusterBucketIndex } from './cluster-buckets.js';
@@ -22,13 +21,7 @@ import { RedisRouter } from './redis-router.js';
 import type { RedisTransport, RedisTransportListeners } from './redis-transport.interface.js';
 import { isIoredis, resolveOptions, type RedisBackendOptions, type RedisConnection } from './redis.options.js';
 import { sendReservationRequest } from './send-reservation-request.js';
-import {
-  getServerNotes,
-  getServerWarnings,
-  NO_INFO_CONSEQUENCE,
-  NO_PERSISTENCE_WARNING,
-  type ServerExpectations,
-} from './server-warnings.js';
+import { ServerChecker } from './server-checker.js';
 import { type StoredClaim, toQueueEntry } from './to-queue-entry.js';
 
 /** The length of the random process id. 12 characters contain 72 random bits. */
@@ -50,20 +43,18 @@ interface RedisContext {
  * reconnect.
  *
  * Limitations: a server without an append-only file forgets its locks when it crashes. Redis also replicates
- * asynchronously, so without `minReplicas`, a lock that was granted just before a failover can be lost. The holder
+ * asynchronously, so a failover loses the locks that have not reached the new primary (see `minReplicas`). The holder
  * finds out at its next renewal. Fencing tokens keep increasing in both cases.
  */
 export class RedisBackend implements LockBackend {
   readonly name = 'redis';
+  readonly acceptsLateRenewals = true;
   readonly records: RecordStore;
   /** The prefix of all keys and channels. */
   private readonly prefix: string;
   /** Whether the backend creates its own client. Otherwise, the application has loaded the driver. */
   private readonly needsDriver: boolean;
-  private readonly onWarning: (warning: string) => void;
-  private readonly reportedWarnings = new Set<string>();
-  private readonly foundNotes = new Set<string>();
-  private readonly expectations: Omit<ServerExpectations, 'isCluster'>;
+  private readonly checker: ServerChecker;
   private readonly createContext: () => RedisContext;
   private context: RedisContext;
 
@@ -84,9 +75,8 @@ export class RedisBackend implements LockBackend {
     const { connection, prefix, commandTimeoutMs, minReplicas, acceptLossOnRestart, onWarning } =
       resolveOptions(options);
     const { clock = systemClock, random = systemRandom } = dependencies;
-    this.onWarning = onWarning;
     this.prefix = prefix;
-    this.expectations = { minReplicas, acceptLossOnRestart };
+    this.checker = new ServerChecker({ minReplicas, acceptLossOnRestart }, onWarning);
     this.needsDriver = !('client' in connection);
     this.createContext = () => {
       const processId = random.id().slice(0, PROCESS_ID_LENGTH);
@@ -111,11 +101,11 @@ export class RedisBackend implements LockBackend {
   }
 
   get warnings(): readonly string[] {
-    return [...this.reportedWarnings];
+    return this.checker.warnings;
   }
 
   get notes(): readonly string[] {
-    return [...this.foundNotes];
+    return this.checker.notes;
   }
 
   claim(request: ClaimRequest): BackendClaim {
@@ -175,55 +165,13 @@ export class RedisBackend implements LockBackend {
     return buckets[buckets.length === 1 ? 0 : getClusterBucketIndex(key)]!;
   }
 
-  /**
-   * Checks the server settings and the permissions, and reports each new warning to `onWarning`. Returns the errors
-   * that would also make locks fail.
-   */
-  private async checkServer(context: RedisContext, primaries: 'any' | 'all'): Promise<unknown[]> {
-    const { channel, keyPrefix } = context.buckets[0]!;
-    // Without a warning about a missing permission, the application would start normally and fail at its first lock. In
-    // Redis 7, for example, a new ACL user has no access to channels.
-    const { transport } = context;
-    const errors: unknown[] = [];
-    const failAs = (consequence: string) => (error: unknown) => {
-      errors.push(error);
-      return explainAs(consequence)(error);
-    };
-    const expectations = { ...this.expectations, isCluster: transport.isCluster };
-    const judge = (info: string): string[] => {
-      for (const note of getServerNotes(info, expectations)) this.foundNotes.add(note);
-      return getServerWarnings(info, expectations);
-    };
-    const warnings = await Promise.all([
-      transport.info(primaries).then((replies) => replies.flatMap(judge), explainAs(NO_INFO_CONSEQUENCE)),
-      expectations.minReplicas === 0 ? [] : transport.verifyWait(keyPrefix).then(() => [], failAs('all locks fail')),
-      transport.verifyPermissions(keyPrefix).then(() => [], failAs('locks fail, some only when processes compete')),
-      channel.subscribe().then(() => [], failAs('every lock that may wait fails')),
-    ]);
-    // Closing the backend fails the checks, which says nothing about the server.
-    if (context.isClosed) return errors;
-    for (const warning of warnings.flat()) {
-      if (this.reportedWarnings.has(warning)) continue;
-      this.reportedWarnings.add(warning);
-      // A server for development rarely has persistence.
-      if (warning === NO_PERSISTENCE_WARNING && process.env['NODE_ENV'] !== 'production') continue;
-      try {
-        this.onWarning(warning);
-      } catch (error) {
-        process.emitWarning(error as Error);
-      }
-    }
-    return errors;
+  private checkServer(context: RedisContext, primaries: 'any' | 'all'): Promise<unknown[]> {
+    return this.checker.check(context, context.buckets[0]!, primaries);
   }
 }
 
 function findChannel({ buckets }: RedisContext, name: string): RedisChannel | undefined {
   return buckets.find(({ channel }) => channel.name === name)?.channel;
-}
-
-/** Returns a function that converts the error of a check into a warning, if the configuration has caused the error. */
-function explainAs(consequence: string): (error: unknown) => string[] {
-  return (error) => (error instanceof LockConfigError ? [`${consequence}. ${error.message}`] : []);
 }
 
 function createDriver(connection: RedisConnection): RedisDriver {

@@ -36,7 +36,7 @@ const CONFIG_ERRORS = [
   [/CROSSSLOT/, 'keys of one lock are in several hash slots: the prefix must not contain braces'],
   [
     UNSUPPORTED_COMMAND,
-    'the server is too old, or forbids a command that is needed. Use Redis 6.2 or Valkey with Lua scripts and Pub/Sub, ' +
+    'the server is too old, or forbids a command that is needed. Use Redis 6.0 or Valkey with Lua scripts and Pub/Sub, ' +
       'and connect to it without a proxy that lacks them',
   ],
   [/as reply type byte|Unknown RESP type/, 'the server is not Redis. Check the host and the port'],
@@ -109,7 +109,7 @@ export function findPermissionError(
   if (missing.length === 0) return undefined;
   const commands = [...new Set(missing.map(([command]) => command.toUpperCase()))].join(', ');
   return new LockConfigError(
-    `redis: scripts cannot call ${commands} on this server. Remove rename-command for them, or use Redis 6.2 ` +
+    `redis: scripts cannot call ${commands} on this server. Remove rename-command for them, or use Redis 6.0 ` +
       `(7.0 in a Cluster) or Valkey (${missing[0]?.[1]})`,
   );
 }

@@ -61,7 +61,8 @@ export type RedisBackendOptions = RedisConnection & {
    * How many standby servers must confirm a grant, a renewal or a reservation before it counts, with the command
    * `WAIT`. A failover to one of those standbys then keeps the lock. A call with its release takes up to three times
    * the lag of the standbys longer, and fails with LockBackendError if too few of them confirm it. The lag must stay
-   * 250 ms below `commandTimeoutMs`. Default: 0.
+   * 250 ms below `commandTimeoutMs`. Set it only if each primary has one more standby than this number, and all servers
+   * have `repl-diskless-sync-delay 0`. Default: 0.
    */
   readonly minReplicas?: number | undefined;
   /**
@@ -71,7 +72,7 @@ export type RedisBackendOptions = RedisConnection & {
   readonly acceptLossOnRestart?: boolean | undefined;
   /**
    * Called once for each server setting that can cause locks to fail or be lost, such as a `maxmemory-policy` that
-   * evicts keys. Default: emits a process warning.
+   * evicts keys. It is called again if the warning has ended and returns. Default: emits a process warning.
    */
   readonly onWarning?: ((warning: string) => void) | undefined;
 };

@@ -9,7 +9,10 @@ export const NO_INFO_CONSEQUENCE =
 export const NO_PERSISTENCE_WARNING =
   'the server has neither an append-only file nor a standby, so it forgets held locks when it crashes, and a second ' +
   'caller can start beside the first. Set appendonly yes (on a running server, with CONFIG SET first), and keep the ' +
-  'file on a volume. To accept the risk, set the option acceptLossOnRestart, or pass --accept-loss-on-restart to the command check.';
+  'file on a volume. On a hosted Redis, add a standby instead. To accept the risk, set the option ' +
+  'acceptLossOnRestart, or pass --accept-loss-on-restart to the command check.';
+
+const SETTINGS_LINK = 'See nestjs-locked/docs/backends/redis.md#production-settings';
 
 /** What the settings of a server are judged by. */
 export interface ServerExpectations {
@@ -40,52 +43,65 @@ export function getServerWarnings(info: string, expectations: ServerExpectations
   const policy = fields.get('maxmemory_policy') ?? 'noeviction';
   if (policy !== 'noeviction' && fields.get('maxmemory') !== '0') {
     warnings.push(
-      `maxmemory-policy is ${policy}, so Redis may delete a held lock when memory is short. Set it to noeviction.`,
-    );
-  }
-  if (standbys > 0 && minReplicas === 0 && !fields.has('min_slaves_good_slaves')) {
-    warnings.push(
-      'min-replicas-to-write is 0 although there are standbys. A primary that is cut off from them ' +
-        'goes on granting locks, which a failover forgets. Set the option minReplicas, or min-replicas-to-write.',
+      `maxmemory-policy is ${policy}, so Redis may delete a held lock when memory is short. Set it to noeviction. ` +
+        'If a cache relies on eviction, give the locks their own server instead.',
     );
   }
   // Valkey has renamed the field.
   const mode = fields.get('redis_mode') ?? fields.get('server_mode');
   if (mode === 'cluster' && !isCluster) warnings.push(CLUSTER_NODE_WARNING);
   const version = fields.get('redis_version') ?? '';
-  const minVersion = isCluster ? '7.0 in a Cluster' : '6.2';
+  const minVersion = isCluster ? '7.0 in a Cluster' : '6.0';
   if (!fields.has('valkey_version') && parseFloat(version) < parseFloat(minVersion)) {
     warnings.push(`Redis ${version} is too old. Locks need version ${minVersion} or newer.`);
   }
   return warnings;
 }
 
-/** Returns what is worth knowing about the durability of a server, but may well be intended. */
-export function getServerNotes(info: string, { minReplicas, acceptLossOnRestart }: ServerExpectations): string[] {
-  const fields = parseInfo(info);
-  const standbys = countStandbys(fields);
-  const hasAof = fields.get('aof_enabled');
-  const notes: string[] = [];
-  if (hasAof !== '1' && !acceptLossOnRestart) {
-    if (hasAof === undefined || !fields.has('connected_slaves')) {
-      notes.push('INFO does not show whether the server keeps its locks after a crash. Ask your provider.');
-    } else if (standbys > 0) {
-      notes.push('the primary forgets held locks if it restarts before a standby takes over. Set appendonly yes.');
-    }
-  }
-  if (standbys > 0 && minReplicas === 0) {
+/**
+ * Returns what is worth knowing about the durability of the servers, but may well be intended.
+ *
+ * @param infos The reply of each primary to `INFO`.
+ */
+export function getServerNotes(infos: readonly string[], expectations: ServerExpectations): string[] {
+  const { minReplicas, acceptLossOnRestart } = expectations;
+  const primaries = infos.map(parseInfo);
+  const notes = acceptLossOnRestart ? [] : [...new Set(primaries.flatMap(getRestartNotes))];
+  const standbyCounts = primaries.map(countStandbys);
+  const fewestStandbys = Math.min(...standbyCounts);
+  if (minReplicas === 0 && standbyCounts.some((count) => count > 0)) {
+    const advice =
+      fewestStandbys > 1
+        ? 'If you can set repl-diskless-sync-delay 0 on all servers, also set the option minReplicas to 1, and pass ' +
+          '--min-replicas 1 to the command check. '
+        : '';
     notes.push(
-      'the server has standbys, and a failover can lose the latest locks. To wait for the standbys, set the option ' +
-        'minReplicas, and pass --min-replicas to the command check.',
+      `a failover can lose the latest locks. Protect important writes with fence(). ${advice}${SETTINGS_LINK}`,
     );
   }
-  if (minReplicas > 0 && standbys === minReplicas) {
+  if (minReplicas > 0 && fewestStandbys === minReplicas) {
     notes.push(
-      `the server has only as many standbys as minReplicas requires. After a failover, all locks fail until the new ` +
-        `primary has ${minReplicas} again. Give each primary ${minReplicas + 1} standbys.`,
+      'the server has only as many standbys as minReplicas requires. After a failover, and while a standby is away, ' +
+        `all locks fail. Lower minReplicas, or give each primary ${minReplicas + 1} standbys. ${SETTINGS_LINK}`,
+    );
+  }
+  if (primaries.some((fields) => fields.has('min_slaves_good_slaves'))) {
+    notes.push(
+      'min-replicas-to-write is set, so the server refuses renewals while it lacks standbys, as it does after a ' +
+        'restart. Held locks can then expire. Set it to 0, unless your other data needs it.',
     );
   }
   return notes;
+}
+
+function getRestartNotes(fields: ReadonlyMap<string, string>): string[] {
+  const hasAof = fields.get('aof_enabled');
+  if (hasAof === '1') return [];
+  if (hasAof === undefined || !fields.has('connected_slaves'))
+    return ['INFO does not show whether the server keeps its locks after a crash. Ask your provider.'];
+  return countStandbys(fields) > 0
+    ? ['the primary forgets held locks if it restarts before a standby takes over. Set appendonly yes if you can.']
+    : [];
 }
 
 /** Returns NaN if INFO does not tell, or if the server is itself a standby. */

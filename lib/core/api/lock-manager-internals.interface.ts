@@ -44,6 +44,8 @@ export interface TaskRuntime {
   readonly closingSignal: AbortSignal;
   /** Whether the shutdown has ended, so that no request may be sent any more. */
   readonly hasClosed: boolean;
+  /** The monotonic time at which an attempt to acquire any lock last failed because of the backend. */
+  readonly lastFailedAttemptAt: number;
   /** Runs a callback without the locks and the tracing context of the caller. */
   runDetached<T>(callback: () => T): T;
   /** Sends a request, and rejects with a BackendTimeoutError if it gets no response within `CALL_TIMEOUT_MS`. */

@@ -56,8 +56,15 @@ export interface LockBackend {
   readonly hasSessions?: boolean;
 
   /**
+   * Whether only the server decides a renewal, however late it is: `renew` prolongs each claim that still holds its key
+   * there, and never returns `'lost'` for such a claim. The core then goes on renewing after a lease has expired in
+   * this process, so that the key stays with a body that is still running. Default: false.
+   */
+  readonly acceptsLateRenewals?: boolean;
+
+  /**
    * Warnings about settings of the connected servers that may cause lost locks, one sentence each. The list is
-   * undefined or empty if there are no warnings.
+   * undefined or empty if there are no warnings. A warning ends when a later check no longer finds its cause.
    */
   readonly warnings?: readonly string[];
 
@@ -119,8 +126,8 @@ export interface LockBackend {
   /**
    * Runs the checks of the server that otherwise run in the background, and resolves when `warnings` is complete.
    * Rejects if the server cannot grant locks, for example because a permission is missing. The command `check` calls
-   * this method, and so does LockModule in production, in the background. A backend that checks its server before
-   * the first request does not need it.
+   * this method, and so does LockModule in production, in the background. The health indicator calls it while there
+   * are warnings. A backend that checks its server before the first request does not need it.
    */
   verify?(): Promise<void>;
 

@@ -15,7 +15,8 @@
  * | lapsed             | releasing | `release` is called                                    |                   |
  * | releasing          | closed    | the claim has left the queue, or will expire by itself | onClosed          |
  *
- * A lapsed claim is lost for its callers, but the backend may still have it, and so keep the key for their code.
+ * A lapsed claim is lost for its callers, but the backend may still have it, and so keep the key for their code. If the
+ * backend accepts late renewals, the claim is renewed for as long as a body runs under it.
  * `onLossHandled` follows each `onLost`, after the withdrawal has started if there is one.
  */
 import type { LossReason } from '../../errors/lock-lost.error.js';
@@ -91,7 +92,7 @@ const MAX_GRANT_AGE_FRACTION = 0.75;
  * How long a failed withdrawal is retried, as a multiple of `leaseMs`. The retries must last until the claim has
  * expired. On Redis, a waiting claim expires after 1.6 times `leaseMs`.
  */
-const WITHDRAWAL_RETRY_LEASE_FACTOR = 2;
+export const WITHDRAWAL_RETRY_LEASE_FACTOR = 2;
 /** The number of failures after which the delay between retries of a withdrawal stops growing (at 400 ms). */
 const MAX_WITHDRAWAL_BACKOFF_STEPS = 4;
 
@@ -279,13 +280,19 @@ export abstract class Claim implements BackendCall<ClaimStatus> {
     }
     // The listeners of the loss may have released the claim.
     if (this.state !== 'lapsed') return;
+    const { acceptsLateRenewals = false, hasSessions = false } = runtime.backend;
     // With sessions, a renewal prolongs nothing. It only shows whether the claim is gone, which the local callers need
-    // to know. Without sessions, the claim is left to expire.
-    if (runtime.backend.hasSessions === true) lease.start(readClocks(runtime.clock), lease.durationMs);
-    else {
-      lease.stop();
-      this.stopWatching?.();
-    }
+    // to know.
+    if (!hasSessions && !(acceptsLateRenewals && this.isInUse)) return this.leaveToExpire();
+    lease.start(readClocks(runtime.clock), lease.durationMs);
+    // The claim may be about to expire in the backend, so the first renewal must not wait for its usual time.
+    if (acceptsLateRenewals) lease.markSuspect();
+  }
+
+  /** Ends the renewals of a lapsed claim without withdrawing it. `release` can still do that. */
+  leaveToExpire(): void {
+    this.lease.stop();
+    this.stopWatching?.();
   }
 
   onRenewed(): void {
@@ -331,6 +338,7 @@ export abstract class Claim implements BackendCall<ClaimStatus> {
   }
 
   onError(error: unknown): void {
+    this.runtime.recordFailedAttempt();
     if (!(error instanceof NotSentError)) this.mayBeInBackend = true;
     this.attemptInFlight = false;
     if (this.state === 'releasing') {

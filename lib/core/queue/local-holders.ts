@@ -71,7 +71,10 @@ export class LocalHolders implements LockReleaser<LocalClaim> {
     const now = this.runtime.clock.now();
     for (const claim of [...this.claims]) {
       // A lapsed claim expires by itself, unless it lives as long as a session.
-      if (claim.isLapsed && this.runtime.backend.hasSessions !== true) continue;
+      if (claim.isLapsed && this.runtime.backend.hasSessions !== true) {
+        claim.leaveToExpire();
+        continue;
+      }
       let keepLockedUntil = now;
       for (const { isFinished, minHoldUntil } of claim.locks)
         keepLockedUntil = Math.max(keepLockedUntil, minHoldUntil, isFinished ? now : claim.lease.expiresAt);
@@ -137,8 +140,10 @@ export class LocalHolders implements LockReleaser<LocalClaim> {
     if (next === undefined) {
       // Release the claim before the dispatch below, so that the backend gets the withdrawal before the next attempt.
       this.removeClaim(claim);
-      if (claim.hasUnreleasedLocks) lock.resolveRelease(false);
-      else this.releaseClaim(lock);
+      if (claim.hasUnreleasedLocks) {
+        claim.leaveToExpire();
+        lock.resolveRelease(false);
+      } else this.releaseClaim(lock);
     } else {
       claim.recordHandOff();
       this.grant(claim, next);

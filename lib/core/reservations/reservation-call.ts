@@ -6,6 +6,7 @@ import { NotSentError } from '../../errors/not-sent.error.js';
 import { onAbort } from '../../utils/abort.js';
 import { getRetryDelayMs } from '../../utils/backoff.js';
 import type { Timer } from '../../utils/timer-heap.js';
+import { waitWithTimeout } from '../../utils/wait-with-timeout.js';
 import type { LockBackend, ReservationRequest, ReservationResponse } from '../contract/lock-backend.interface.js';
 import { createClosedError, type Lifecycle } from '../queue/lifecycle.js';
 import { type BackendCall, CALL_TIMEOUT_MS, callWithTimeout } from '../runtime/backend-call.js';
@@ -22,8 +23,7 @@ export interface ReservationCallLimits {
 
 /**
  * Sends the requests of one call, such as `extendReservation`, one at a time. It repeats a failed request until the
- * call times out, is aborted, or is rejected by a shutdown. After that, it sends nothing. In particular, it does not
- * undo a failed `reserve`, because a repeated call of the same owner may already rely on that reservation.
+ * call times out, is aborted, or is rejected by a shutdown. After that, it sends nothing.
  */
 export class ReservationCall {
   private readonly update: NonNullable<LockBackend['updateReservation']>;
@@ -31,6 +31,8 @@ export class ReservationCall {
   private retryTimer: Timer | undefined = undefined;
   private lastError: unknown = undefined;
   private unknownOutcome = false;
+  /** Whether the latest request was sent, and has not failed. */
+  private isSent = false;
   /** When the backend last refused a change, by the monotonic clock. */
   private lastConflictAt = -Infinity;
 
@@ -55,6 +57,11 @@ export class ReservationCall {
   /** Whether a request that changes a reservation has failed, but may still have taken effect. */
   get hasUnknownOutcome(): boolean {
     return this.unknownOutcome;
+  }
+
+  /** Whether the request of a call that has failed may have taken effect, or may still do so. */
+  get mayTakeEffect(): boolean {
+    return this.unknownOutcome || this.isSent;
   }
 
   /**
@@ -93,6 +100,20 @@ export class ReservationCall {
   }
 
   /**
+   * Works like `run` for work that no caller waits for. It does not keep the process alive, and a shutdown waits for it
+   * only as long as for the withdrawal of a claim.
+   */
+  async runInBackground<T>(timeoutMs: number, work: () => Promise<T>): Promise<T> {
+    const { pendingWrites, timers } = this.runtime;
+    const onTimeout = (): never => {
+      this.stopSending();
+      throw this.createTimeoutError(timeoutMs);
+    };
+    pendingWrites.add();
+    return waitWithTimeout(timers, timeoutMs, work(), onTimeout, false).finally(() => pendingWrites.done());
+  }
+
+  /**
    * Sends a request until the backend responds or reports a permanent error. If the call ends first, the promise never
    * settles.
    */
@@ -104,10 +125,13 @@ export class ReservationCall {
       // The timeout of `run` keeps the process alive for as long as the caller waits.
       const start = (): void => runtime.runDetached(() => callWithTimeout(runtime, call, CALL_TIMEOUT_MS, false));
       const enqueue = (): void => {
-        if (!this.hasEnded) semaphore.acquire(this, start);
+        if (!this.hasEnded && runtime.stage !== 'closed') semaphore.acquire(this, start);
       };
       const call: BackendCall<ReservationResponse> = {
-        send: () => this.update(request),
+        send: () => {
+          this.isSent = true;
+          return this.update(request);
+        },
         onSettled: () => semaphore.release(),
         onSuccess: (response) => {
           runtime.recordResponse();
@@ -116,6 +140,7 @@ export class ReservationCall {
           resolve(response);
         },
         onError: (error) => {
+          this.isSent = false;
           this.lastError = error;
           this.unknownOutcome ||= request.type !== 'read' && !(error instanceof NotSentError);
           failures += 1;

@@ -42,6 +42,7 @@ export class Runtime {
   private currentStage: Stage = 'open';
   private readonly closingController = new AbortController();
   private responses = 0;
+  private lastFailedAttemptTime = -Infinity;
   private readonly observers: LockObserver[] = [];
 
   constructor(
@@ -75,6 +76,11 @@ export class Runtime {
     return this.responses;
   }
 
+  /** The monotonic time at which the attempt of any claim last failed. */
+  get lastFailedAttemptAt(): number {
+    return this.lastFailedAttemptTime;
+  }
+
   advanceTo(stage: Exclude<Stage, 'open'>): void {
     if (STAGES.indexOf(stage) < STAGES.indexOf(this.currentStage)) {
       throw new Error(`This is a bug in nestjs-locked: a ${this.currentStage} lock manager cannot become ${stage}.`);
@@ -85,6 +91,10 @@ export class Runtime {
 
   recordResponse(): void {
     this.responses += 1;
+  }
+
+  recordFailedAttempt(): void {
+    this.lastFailedAttemptTime = this.clock.now();
   }
 
   addObserver(observer: LockObserver): void {

@@ -102,6 +102,58 @@ describe.each(Object.entries(CLIENTS))('minReplicas with %s', (_, connectTo) => 
     expect(await open(redis).tryAcquire('a', PATIENT)).toBeNull();
   });
 
+  it('prolongs the key of a body whose lease has lapsed, but not after a forced release', async (redis) => {
+    const { admin, time } = redis;
+    const { link } = await startStandby(redis);
+    const [locks, operator] = [open(redis, { virtual: true }), redis.manager()];
+    let endBody = (): void => undefined;
+    let signal: AbortSignal | undefined;
+    const call = locks
+      .run('a', (lock) => {
+        signal = lock.signal;
+        return new Promise<void>((resolve) => (endBody = resolve));
+      })
+      .catch((error: unknown) => error);
+    await until('the body runs', () => signal !== undefined);
+    const [queue] = await admin.keys('*:queue:a');
+    link.toClient.delay(Infinity);
+    await time.clock.advance(30_000);
+    await untilBlocked(redis.server, 1);
+    await time.clock.advance(30_000);
+    expect(signal?.reason).toMatchObject({ reason: 'lease-expired' });
+    link.toClient.forward();
+    await time.waitForResponses();
+
+    // The clock of the server is real, so the test removes the expiry of the key, which only a renewal sets again.
+    for (let halfLeases = 0; halfLeases < 4; halfLeases += 1) {
+      await admin.persist(queue!);
+      await time.advance(30_000);
+      expect(await admin.pttl(queue!)).toBeGreaterThan(0);
+    }
+
+    const { holders } = await operator.inspect('a');
+    expect(await operator.forceRelease('a', holders[0]!)).toBe(true);
+    await time.advance(60_000);
+    expect(await admin.exists(queue!)).toBe(0);
+    endBody();
+    expect(await time.advanceUntil(call)).toMatchObject({ code: 'LOCK_LOST', reason: 'lease-expired' });
+  });
+
+  it('does not accept one standby if two are required', async (redis) => {
+    await startStandby(redis);
+    const backend = redis.backend({ ...connectTo(redis.server.url), minReplicas: 2 });
+    await backend.verify();
+    const claim = backend.claim({ key: 'a', id: 'claim', maxHolders: 1, leaseMs: 60_000 });
+    const attempt = Promise.resolve(claim.attempt({ enqueue: false })).catch((error: Error) => error.message);
+    await untilBlocked(redis.server, 1);
+    // The standby has the claim when it confirms a later write. CLIENT UNBLOCK then ends the WAIT as its timeout does.
+    await redis.admin.set('later', '');
+    await redis.admin.wait(1, 0);
+    const [, id] = /^id=(\d+) .* flags=b /m.exec(String(await redis.admin.client('LIST')))!;
+    await redis.admin.call('CLIENT', 'UNBLOCK', id!);
+    expect(await attempt).toEqual(expect.stringContaining('only 1 of the 2 standbys'));
+  });
+
   it('works with the ACL of the documentation, and reports a user who may not call WAIT', async (redis) => {
     await startStandby(redis);
     await redis.admin.call('ACL', ...readMinimalPermissions());
@@ -122,6 +174,33 @@ describe.each(Object.entries(CLIENTS))('minReplicas with %s', (_, connectTo) => 
     await locks.run('a', () => locks.reserve('b', RESERVATION));
     await locks.backend.verify!();
     expect((await recorder.take()).sent.map(({ name }) => name)).not.toContain('wait');
+  });
+});
+
+describe('minReplicas after a redirect in a Cluster', () => {
+  it('sends WAIT to the node that ran the script', async (redis) => {
+    const cluster = await startRedisCluster(2);
+    redis.cleanups.push(() => cluster.stop());
+    // Both nodes have a standby, so the wrong node would confirm too.
+    for (const node of cluster.nodes) await cluster.addReplica(node);
+    const client = new Cluster(cluster.startupNodes, { lazyConnect: true });
+    const locks = redis.manager({ via: { client }, minReplicas: 1, virtual: true });
+    await locks.acquire('a');
+    await locks.backend.verify!();
+    const hasQueue = (await cluster.nodes[0]!.admin.keys('*:queue:a')).length > 0;
+    const [source, target] = (hasQueue ? cluster.nodes : cluster.nodes.toReversed()) as [RedisServer, RedisServer];
+    const [queue] = await source.admin.keys('*:queue:a');
+    const slot = await source.admin.cluster('KEYSLOT', queue!);
+    // The migration stays open, so that each renewal is redirected. The client would remember a slot that has moved.
+    await target.admin.call('CLUSTER', 'SETSLOT', slot, 'IMPORTING', await source.admin.cluster('MYID'));
+    await source.admin.call('CLUSTER', 'SETSLOT', slot, 'MIGRATING', await target.admin.cluster('MYID'));
+    await source.admin.call('MIGRATE', '127.0.0.1', target.port, queue!, 0, 60_000);
+    for (const { admin } of cluster.nodes) await admin.config('RESETSTAT');
+
+    await redis.time.advance(30_000);
+    expect(await source.admin.info('errorstats')).toContain('errorstat_ASK:');
+    expect(await target.admin.info('commandstats')).toContain('cmdstat_wait:');
+    expect(await source.admin.info('commandstats')).not.toContain('cmdstat_wait:');
   });
 });
 

@@ -32,3 +32,23 @@ it('subscribes on the right node while other first requests for the same keys ar
     }
   }
 });
+
+it('keeps what it knows about the nodes when a repeated check may not call INFO', async () => {
+  for (const { admin } of cluster.nodes)
+    await admin.call('ACL', 'SETUSER', 'locks', 'on', '>password', '~*', '&*', '+@all', '-info');
+  const redisOptions = { username: 'locks', password: 'password', enableReadyCheck: false };
+  const restricted = new Cluster([...cluster.startupNodes], { lazyConnect: true, redisOptions });
+  const backend = new RedisBackend({ client: restricted, commandTimeoutMs: 60_000, onWarning: () => undefined });
+  const useAndCheck = async (): Promise<void> => {
+    await Promise.all(Array.from({ length: 100 }, (_, index) => backend.inspect(`key:${index}`)));
+    await backend.verify();
+  };
+  try {
+    await useAndCheck();
+    for (const { admin } of cluster.nodes) await admin.config('RESETSTAT');
+    await useAndCheck();
+    for (const { admin } of cluster.nodes) expect(await admin.info('errorstats')).not.toContain('MOVED');
+  } finally {
+    await backend.close();
+  }
+});

@@ -1,5 +1,7 @@
 import { setMaxListeners } from 'node:events';
-import { describe, expect } from '@jest/globals';
+import { describe, expect, test } from '@jest/globals';
+import { loadScript } from '../../../lib/backends/redis/scripts/calls.lua.js';
+import { PERMISSIONS_LUA } from '../../../lib/backends/redis/scripts/permissions.lua.js';
 import { type LockManager } from '../../../lib/index.js';
 import { type RecordedCommand } from '../../support/backends/command-recorder.js';
 import { it, type TestRedis, untilWaiting } from '../../support/backends/test-redis.js';
@@ -8,6 +10,36 @@ import { it, type TestRedis, untilWaiting } from '../../support/backends/test-re
 const LEASE_MS = 600_000;
 /** The lease of the tests in virtual time. */
 const VIRTUAL = { virtual: true, leaseMs: 60_000, waitMs: Infinity };
+
+describe('the script', () => {
+  /** The words in capitals of each call, such as `['SET', 'NX', 'PX']`. */
+  const calls = [...loadScript({ cluster: false }).text.matchAll(/redis\.call\(('(?:(?!redis\.call).)*)/g)].map(
+    ([, text = '']) => text.match(/(?<=')[A-Z]+(?=')/g) ?? [],
+  );
+
+  it('uses no command or option that is newer than Redis 6.0, by the documentation of the server', async (redis) => {
+    /** Returns the versions that have introduced the command, and those of its options that the call has. */
+    const findVersions = (docs: unknown, words: readonly unknown[], parentVersion = 0): number[] => {
+      if (!Array.isArray(docs)) return [];
+      const read = (field: string): unknown => docs.find((_, index) => docs[index - 1] === field);
+      const version = parseFloat(String(read('since') ?? parentVersion));
+      const isUsed = parentVersion === 0 || words.includes(read('token'));
+      const children: unknown[] = [read('arguments') ?? []].flat();
+      return [isUsed ? version : 0, ...children.flatMap((child) => findVersions(child, words, version))];
+    };
+    const findNewer = async (candidates: readonly string[][]): Promise<string[][]> => {
+      const replies = await Promise.all(candidates.map(([name = '']) => redis.admin.call('COMMAND', 'DOCS', name)));
+      return candidates.filter((words, index) => Math.max(...findVersions([replies[index]].flat()[1], words)) > 6);
+    };
+    const known = [['SET', 'GET'], ['ZRANGE', 'BYSCORE'], ['PEXPIRE', 'GT'], ['GETDEL']];
+    expect(calls.length).toBeGreaterThan(50);
+    expect(await findNewer([...calls, ...known])).toEqual(known);
+  });
+
+  test('uses no command that the check of permissions leaves out', () => {
+    expect(calls.filter(([name = '']) => !PERMISSIONS_LUA.includes(`try('${name.toLowerCase()}'`))).toEqual([]);
+  });
+});
 
 /** The commands are counted on the server. */
 describe('a lock manager on Redis', () => {

@@ -27,8 +27,11 @@ describe.each(Object.entries(CLIENTS))('the Redis backend with %s', (_name, conn
   it('names each missing permission in a warning when it connects', async (redis) => {
     for (const [rule, missing] of [
       ['-@dangerous', '+info'],
-      ['-@sortedset', '+zadd +zcard +zrange +zrank +zscore +zrem'],
-      ...['time', 'publish', 'pubsub', 'rename', 'mget', 'pexpire', 'del'].map((name) => [`-${name}`, `+${name}`]),
+      ['-@sortedset', '+zadd +zcard +zrange +zrangebyscore +zrank +zscore +zrem'],
+      ...['time', 'publish', 'pubsub', 'rename', 'mget', 'getset', 'pexpire', 'del'].map((name) => [
+        `-${name}`,
+        `+${name}`,
+      ]),
     ]) {
       await redis.admin.call('ACL', 'SETUSER', 'app', 'reset', 'on', '>secret', '~*', '&*', '+@all', rule!);
       const locks = redis.manager({ via: connectTo(`redis://app:secret@127.0.0.1:${redis.server.port}`) });

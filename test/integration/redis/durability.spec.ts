@@ -47,14 +47,33 @@ describe('check --strict', () => {
     await startStandby(redis);
     await until('both standbys confirm', async () => (await redis.admin.wait(2, 100)) === 2);
     expect(await check(redis, '--min-replicas', '1')).toBe('0');
+    expect(await check(redis)).toMatch(/^0 note .*repl-diskless-sync-delay 0.*set the option minReplicas/);
     await redis.admin.config('SET', 'min-replicas-to-write', 1);
-    expect(await check(redis)).toMatch(/^0 note .*set the option minReplicas/);
+    expect(await check(redis, '--min-replicas', '1')).toMatch(/^0 note min-replicas-to-write is set.*Set it to 0/);
+  });
+
+  it('passes with the defaults and one standby, and advises nothing that needs that standby', async (redis) => {
+    await startStandby(redis);
+    const result = await check(redis);
+    expect(result).toMatch(/^0 note .*a failover can lose the latest locks.*fence\(\)/);
+    expect(result).not.toMatch(/min-?replicas/i);
+  });
+
+  test('advises minReplicas in a Cluster only if each primary has a spare standby', () => {
+    const expectations = { isCluster: true, minReplicas: 0, acceptLossOnRestart: true };
+    const getNotes = (...counts: number[]): string =>
+      getServerNotes(
+        counts.map((count) => `connected_slaves:${count}`),
+        expectations,
+      ).join();
+    expect(getNotes(2, 2)).toContain('minReplicas');
+    expect(getNotes(2, 1)).not.toContain('minReplicas');
   });
 
   test.each(['', 'aof_enabled:0', 'connected_slaves:0'])('gives only a note if INFO shows just "%s"', (info) => {
     const expectations = { isCluster: false, minReplicas: 0, acceptLossOnRestart: false };
     expect(getServerWarnings(info, expectations)).toEqual([]);
-    expect(getServerNotes(info, expectations)).toEqual([expect.stringContaining('INFO does not show')]);
+    expect(getServerNotes([info], expectations)).toEqual([expect.stringContaining('INFO does not show')]);
   });
 });
 
@@ -63,6 +82,25 @@ describe('a server with fewer standbys than minReplicas', () => {
     const backend = redis.backend({ url: redis.server.url, minReplicas: 1 });
     await backend.verify();
     expect(backend.warnings).toContainEqual(expect.stringContaining('the server has fewer standbys'));
+  });
+});
+
+describe('a warning', () => {
+  it('ends at the next check that gets a response, and is reported again if it returns', async (redis) => {
+    const onWarning = jest.fn();
+    const backend = redis.backend({ url: redis.server.url, acceptLossOnRestart: true, onWarning });
+    const checkWith = async (policy: string): Promise<number[]> => {
+      await redis.admin.config('SET', 'maxmemory', '100mb', 'maxmemory-policy', policy);
+      await backend.verify();
+      return [backend.warnings.length, onWarning.mock.calls.length];
+    };
+    expect(await checkWith('allkeys-lru')).toEqual([1, 1]);
+    expect(await checkWith('allkeys-lru')).toEqual([1, 1]);
+    expect(await checkWith('noeviction')).toEqual([0, 1]);
+    expect(await checkWith('allkeys-lru')).toEqual([1, 2]);
+    await redis.server.kill();
+    await expect(backend.verify()).rejects.toThrow();
+    expect(backend.warnings).toHaveLength(1);
   });
 });
 

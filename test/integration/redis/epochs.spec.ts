@@ -69,6 +69,15 @@ describe('a claim on Redis when a server becomes the primary', () => {
     expect(await next!.withdraw()).toBe(true);
   });
 
+  it('is renewed by that server when the claim before it has expired, although nobody else asks', async (redis) => {
+    const backend = redis.backend();
+    const [before, next] = ['one', 'two'].map((id) => backend.claim({ key: 'f', id, maxHolders: 1, leaseMs: 60_000 }));
+    for (const claim of [before!, next!]) await claim.attempt({ enqueue: true });
+    await before!.renew(0);
+    await expect(next!.renew(60_000)).rejects.toThrow('does not know yet');
+    expect(await next!.renew(60_000)).toBe('renewed');
+  });
+
   it('loses the lock and leaves the queue if the server has it with another sequence', async (redis) => {
     const lock = await redis.manager({ leaseMs: 60_000, virtual: true }).acquire('d');
     const queue = 'nestjs-locked:{0}:queue:d';

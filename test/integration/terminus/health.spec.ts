@@ -1,4 +1,4 @@
-import { afterEach, describe, expect, it } from '@jest/globals';
+import { afterEach, describe, expect, it, jest } from '@jest/globals';
 import { Controller, Get } from '@nestjs/common';
 import { HealthCheck, HealthCheckService, TerminusModule } from '@nestjs/terminus';
 import { type LockBackend } from 'nestjs-locked/backend';
@@ -91,6 +91,15 @@ describe('LockHealthIndicator', () => {
     },
   );
 
+  it.each([
+    { what: 'fails', verify: () => Promise.reject(new Error('a node is down')) },
+    { what: 'hangs', verify: () => new Promise<void>(() => undefined) },
+  ])('reports up with the known warnings if the check of the settings $what', async ({ verify }) => {
+    const app = await startApp(application(Object.assign(new MemoryBackend(), { warnings: ['unsafe'], verify })));
+    const { locks } = await app.get(LockHealthIndicator).pingCheck('locks', { timeoutMs: 20 });
+    expect(locks).toMatchObject({ status: 'up', warnings: ['unsafe'] });
+  });
+
   it('reports down after the lock service has closed', async () => {
     const app = await startApp(application(new MemoryBackend()));
     const indicator = app.get(LockHealthIndicator);
@@ -180,6 +189,19 @@ describe('LockHealthIndicator on Redis', () => {
     const { locks } = await app.get(LockHealthIndicator).pingCheck('locks', { timeoutMs: 2_000 });
     expect(locks.status).toBe('down');
     await redis.admin.config('SET', 'maxmemory', '0');
+  });
+
+  it('checks the server again while there are warnings, and no longer', async () => {
+    redis = await startRedisServer();
+    const backend = new RedisBackend({ url: redis.url, commandTimeoutMs: 30_000 });
+    const indicator = (await startApp(application(backend))).get(LockHealthIndicator);
+    const getWarnings = async () => (await indicator.pingCheck('locks', { timeoutMs: 60_000 })).locks['warnings'];
+    await backend.verify();
+    const verify = jest.spyOn(backend, 'verify');
+    expect(await getWarnings()).toHaveLength(1);
+    await redis.admin.config('SET', 'appendonly', 'yes');
+    expect([await getWarnings(), await getWarnings()]).toEqual([undefined, undefined]);
+    expect(verify).toHaveBeenCalledTimes(2);
   });
 
   it('reports the warnings of the backend', async () => {

@@ -19,6 +19,8 @@ export interface Family {
   readonly leasesMs: readonly number[];
   /** Factor for all other durations. 1 fits leases of some hundred milliseconds. */
   readonly pace: number;
+  /** How long the slowest callers work, in milliseconds at a `pace` of 1. Default: 1,000. */
+  readonly maxWorkMs?: number;
   /**
    * If set, some callers use reservations. `maxLateMs` is how long a reservation may outlast its `ttlMs`. Without this
    * setting, a run draws no random number for reservations.

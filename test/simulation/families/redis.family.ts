@@ -4,7 +4,7 @@ import { type SimulationContext } from '../world/simulation-context.js';
 import { type Network } from '../world/network.js';
 import { LaggingStandby } from '../redis/lagging-standby.js';
 import { RedisConnections, type NetworkLink } from '../redis/redis-connections.js';
-import { RedisServer } from '../redis/redis-server.js';
+import { RedisServer, type Renewal } from '../redis/redis-server.js';
 import { type Family, type Store } from './family.js';
 import { COMMON_FAULTS, type Fault } from '../history.js';
 
@@ -33,13 +33,18 @@ export function createRedisReservationsFamily(script?: string): Family {
   return { ...createRedisFamily(script), name: 'redis-reservations', reservations: { maxLateMs: 1 } };
 }
 
-/** The Redis family with `minReplicas`. A standby lags and takes over, and no oracle excuses that as a loss of data. */
-export function createRedisStandbyFamily(): Family {
+/**
+ * The Redis family with `minReplicas`. A standby lags and takes over, and no oracle excuses that as a loss of data.
+ * Some holders are also released by force.
+ */
+export function createRedisStandbyFamily(script = loadScript({ cluster: false }).text): Family {
   return {
     ...createRedisFamily(),
     name: 'redis-standby',
-    faults: [...COMMON_FAULTS, 'standby lagging', 'standby promoted'],
-    open: (context) => new SimulatedRedis(context, loadScript({ cluster: false }).text, { hasStandby: true }),
+    // Some bodies run for several leases after their claims have lapsed.
+    maxWorkMs: 3_000,
+    faults: [...COMMON_FAULTS, 'standby lagging', 'standby promoted', 'forced release'],
+    open: (context) => new SimulatedRedis(context, script, { hasStandby: true }),
   };
 }
 
@@ -61,8 +66,11 @@ class SimulatedRedis implements Store {
     const clock = (): number => 1_800_000_000_000 + context.simulation.time + this.clockIsAheadMs;
     // If a script fails, the client retries as if the server had a problem. Without this entry, a run in which hardly
     // any call works would pass.
-    this.server = new RedisServer(clock, script, (error) =>
-      context.history.record('unexpectedError', { text: String(error) }),
+    this.server = new RedisServer(
+      clock,
+      script,
+      (error) => context.history.record('unexpectedError', { text: String(error) }),
+      (renewal) => this.onRenewal(renewal),
     );
     this.standby = hasStandby ? new LaggingStandby(context, this.server) : undefined;
   }
@@ -109,6 +117,23 @@ class SimulatedRedis implements Store {
 
   countLeftovers(): number {
     return this.server.keys().filter((key) => !key.endsWith('}:last')).length;
+  }
+
+  /** Records a renewal. With a standby, a forced release may follow, so that it hits claims that are being renewed. */
+  private onRenewal({ queue, ...renewal }: Renewal): void {
+    const { rng, history, simulation, faultyUntil } = this.context;
+    history.record('renewalExecuted', renewal);
+    if (this.standby === undefined || simulation.time >= faultyUntil || !rng.chance(0.05)) return;
+    simulation.at(simulation.time + rng.fraction() * 100, () => this.forceRelease(queue, renewal.claim));
+  }
+
+  private forceRelease(queue: string, claim: string): void {
+    const { history } = this.context;
+    const sequence = this.server.evict(queue, claim);
+    if (sequence === undefined) return;
+    this.standby?.onWrite();
+    history.record('fault', { fault: 'forced release' });
+    history.record('evicted', { claim, key: queue.split(':queue:')[1]!, sequence });
   }
 
   /** Applies a failover or a restart, which breaks all connections. For up to 300 ms, no server accepts new ones. */

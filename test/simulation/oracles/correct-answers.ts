@@ -18,8 +18,20 @@ export const correctAnswers: Oracle = {
         (other) => other.caller !== caller && other.at <= at && other.keys.some((key) => keys.includes(key)),
       );
     };
+    const evicted = new Set(filterEvents(history, 'evicted').map(({ claim }) => claim));
+    const evictionReports = filterEvents(history, 'responded').filter(
+      ({ claim, wasPresent }) => evicted.has(claim) && wasPresent === false,
+    );
+    // A call is refused if it learns, before its code begins, that one of its keys was released by force.
+    const wasForced = ({ caller, at }: Entry<'refused'>): boolean => {
+      const { process, keys, at: from } = byCaller.get(caller)!;
+      return evictionReports.some(
+        (report) => from <= report.at && report.at <= at && report.process === process && keys.includes(report.key),
+      );
+    };
     const wrong = filterEvents(history, 'refused').filter((refused) => {
       const { caller, code, suspect, hasConsistentClocks } = refused;
+      if (code === 'LOCK_NOT_ACQUIRED' && wasForced(refused)) return false;
       if (code === 'LOCK_NOT_ACQUIRED') return byCaller.get(caller)!.waitMs === Infinity || isAlone(refused);
       return !['LOCK_LOST', 'LOCK_BACKEND'].includes(code) || (suspect && hasConsistentClocks);
     });

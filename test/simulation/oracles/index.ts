@@ -2,6 +2,7 @@ import { type Entry } from '../history.js';
 import { backOffs } from './back-offs.js';
 import { callOrder } from './call-order.js';
 import { correctAnswers } from './correct-answers.js';
+import { lateRenewals } from './late-renewals.js';
 import { liveness } from './liveness.js';
 import { mutualExclusion } from './mutual-exclusion.js';
 import { losses } from './losses.js';
@@ -26,6 +27,7 @@ export const oracles: readonly Oracle[] = [
   reentrantTurns,
   reservations,
   backOffs,
+  lateRenewals,
 ];
 
 export interface Violation {

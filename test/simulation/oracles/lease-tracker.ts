@@ -3,6 +3,7 @@ import { type Entry } from '../history.js';
 
 /** A lease as the holder of the claim knows it. */
 export interface KnownLease {
+  readonly claim: string;
   readonly leaseMs: number;
   /** When the call was sent that last confirmed the lease: by the monotonic clock of the holder, and in true time. */
   readonly from: number;
@@ -48,8 +49,10 @@ export class LeaseTracker {
   private readonly notifications = new Map<string, HeldStatus>();
   private readonly queues = new Map<string, string>();
   private readonly membershipByLock = new Map<string, string>();
+  private readonly evictedClaims = new Set<string>();
 
   apply(entry: Entry): void {
+    if (entry.event === 'evicted') this.evictedClaims.add(entry.claim);
     if (entry.event === 'sent') this.maxHolders.set(entry.claim, entry.maxHolders);
     if (entry.event === 'responded') {
       const { claim, process, key, status, wasPresent, call, sentNow: from, sentAt: fromAt, now } = entry;
@@ -91,6 +94,11 @@ export class LeaseTracker {
     return this.byMembership.get(this.membershipByLock.get(`${caller} ${key}`) ?? '');
   }
 
+  /** Returns whether the claim of a lock was released by force, whether or not its holder knows that. */
+  wasEvicted(caller: string, key: string): boolean {
+    return this.evictedClaims.has(this.getLease(caller, key)?.claim ?? '');
+  }
+
   /** Ignores late answers. Some of them are about an earlier stay in the queue. */
   private onGranted(process: string, key: string, claim: string, held: HeldStatus, requested: SentRequest): void {
     const id = getMembershipId(process, key, held);
@@ -101,6 +109,7 @@ export class LeaseTracker {
     const queue = `${process} ${key}`;
     const maxHolders = this.maxHolders.get(claim)!;
     this.byMembership.set(id, {
+      claim,
       queue,
       sequence,
       maxHolders,

@@ -15,8 +15,9 @@ const TOLERANCE_MS = MAX_TIMER_LAG_MS + 0.6;
  * - `max-hold`: the lock had a limit, and was held for that long.
  * - `closed`: its lock manager is closing.
  * - `released`: its caller has released it.
+ * - `forced`: its claim was released by force. The store may also report that as `not-found`.
  *
- * Any other reason is false, because no caller here uses `forceRelease`.
+ * Any other reason is false.
  */
 export const losses: Oracle = {
   name: 'losses',
@@ -40,6 +41,7 @@ export const losses: Oracle = {
           return !early;
         case 'not-found': {
           if (lease === undefined) return true;
+          if (leases.wasEvicted(caller, key)) return lease.gone;
           const slept = (sleptAt.get(process) ?? -1) >= lease.fromAt;
           return lease.gone && (!early || slept || forgotten.some((when) => when >= lease.fromAt));
         }
@@ -49,6 +51,8 @@ export const losses: Oracle = {
           return closing.has(process);
         case 'released':
           return released.has(caller);
+        case 'forced':
+          return leases.wasEvicted(caller, key);
         default:
           return false;
       }

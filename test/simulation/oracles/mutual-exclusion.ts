@@ -7,7 +7,7 @@ type Observation = Entry<'observed'>;
 
 /**
  * P1: two callers read `lock.held` as true at one instant only if their modes allow it. There is one exception: if the
- * store forgot a grant, its holder reads true until the next renewal.
+ * store forgot a grant or released it by force, its holder reads true until the next renewal.
  */
 export const mutualExclusion: Oracle = {
   name: 'mutual exclusion',
@@ -23,8 +23,11 @@ export const mutualExclusion: Oracle = {
       const lease = leases.getLease(caller, key);
       return lease !== undefined && !lease.gone && forgotten.some((when) => lease.fromAt <= when && when <= at);
     };
+    const isUnawareOfEviction = ({ caller, key }: Observation): boolean =>
+      leases.wasEvicted(caller, key) && !leases.getLease(caller, key)!.gone;
     const check = (): void => {
-      for (const [key, holders] of groupByKey([...observations.values()].filter(({ held }) => held))) {
+      const held = [...observations.values()].filter((each) => each.held && !isUnawareOfEviction(each));
+      for (const [key, holders] of groupByKey(held)) {
         if (holders.every(({ maxHolders }) => maxHolders >= holders.length) || holders.some(isExcused)) continue;
         const names = holders.map(
           ({ caller, process, maxHolders }) => `${caller} of ${process} (maxHolders ${maxHolders})`,

@@ -1,10 +1,13 @@
 import { ReplicaWaiter } from '../../../lib/backends/redis/replica-waiter.js';
 import { loadScript } from '../../../lib/backends/redis/scripts/calls.lua.js';
+import { Claim } from '../../../lib/core/queue/claim.js';
+import { type LocalClaim } from '../../../lib/core/queue/local-claim.js';
+import { readClocks } from '../../../lib/utils/clock.js';
 import { type Family } from '../families/family.js';
 import { createRedisFamily, createRedisStandbyFamily } from '../families/redis.family.js';
 import { type PlantedBug, replaceMethod } from './planted-bug.js';
 
-/** Bugs in the Lua scripts, and in the use of WAIT. */
+/** Bugs in the Lua scripts, in the use of WAIT, and in the renewals of lapsed claims. */
 export const redisBugs: readonly PlantedBug[] = [
   {
     name: 'Redis: sequences count from the latest one and not from the clock, so they fall after a failover',
@@ -43,7 +46,52 @@ export const redisBugs: readonly PlantedBug[] = [
     family: createRedisStandbyFamily(),
     plant: () => replaceMethod(ReplicaWaiter.prototype, 'wait', () => async () => undefined),
   },
+  {
+    name: 'Redis: a lapsed claim is not renewed while its body runs',
+    caughtBy: 'late renewals',
+    byNoOther: true,
+    family: createRedisStandbyFamily(),
+    plant: () => runAfterLapse((claim) => claim.leaveToExpire()),
+  },
+  {
+    name: 'Redis: a lost lock from acquire() is renewed',
+    caughtBy: 'late renewals',
+    family: createRedisStandbyFamily(),
+    plant: () =>
+      runAfterLapse((claim) => {
+        if (!claim.isInUse) claim.lease.start(readClocks(claim['runtime'].clock), claim.lease.durationMs);
+      }),
+  },
+  {
+    name: 'Redis: a renewal brings back a claim that has expired',
+    caughtBy: 'late renewals',
+    family: withBug([`expiresAt > nowMs and getSequence`, `claim and getSequence`]),
+  },
+  {
+    name: 'Redis: a renewal brings back a claim that was released by force',
+    caughtBy: 'late renewals',
+    family: createRedisStandbyFamily(
+      changeScript([
+        `return wasEvicted(queue, name) and { 'evicted' } or 0`,
+        `return wasEvicted(queue, name)
+        and redis.call('SET', queue, expectedSequence .. ' ' .. name, 'NX', 'PX', leaseMs) and 1 or 0`,
+      ]),
+    ),
+  },
 ];
+
+/** Calls `change` whenever the end of a lease leaves a claim lapsed. Returns a function that undoes this. */
+function runAfterLapse(change: (claim: LocalClaim) => void): () => void {
+  return replaceMethod(
+    Claim.prototype,
+    'onLeaseExpired',
+    (original) =>
+      function (this: LocalClaim) {
+        original.call(this as never);
+        if (this.isLapsed) change(this);
+      },
+  );
+}
 
 type Change = readonly [from: string, to: string];
 

@@ -35,6 +35,17 @@ export class Keyspace {
     this.keys = cloneKeys(copy);
   }
 
+  /** Returns the sequence of a claim whose lease has not expired. It reads the data without the help of any script. */
+  findLiveSequence(queue: string, claim: string): bigint | undefined {
+    const value = this.getEntry(queue)?.value ?? '';
+    if (isText(value)) return value.includes(`:${claim} `) ? BigInt(value.split(' ')[0]!) : undefined;
+    for (const [member, score] of value) {
+      const expiresAt = -(value.get(`~${member}`) ?? 0);
+      if (member.includes(`:${claim} `) && expiresAt > this.clock()) return BigInt(Math.floor(score));
+    }
+    return undefined;
+  }
+
   readonly commands: Readonly<Record<string, (...args: string[]) => unknown>> = {
     GET: (key) => this.value(key!, isText) ?? false,
     MGET: (...keys) => {
@@ -43,12 +54,16 @@ export class Keyspace {
     },
     SET: (key, value, ...options) => {
       const [option] = options;
-      if (!/^(GET|(NX )?PX \d+)?$/.test(options.join(' '))) throw new Error('ERR syntax error');
+      if (!/^((NX )?PX \d+)?$/.test(options.join(' '))) throw new Error('ERR syntax error');
       if (option === 'NX' && this.getEntry(key!) !== undefined) return false;
-      const before = option === 'GET' && (this.value(key!, isText) ?? false);
       const ttlMs = options.includes('PX') ? Number(options.at(-1)) : Infinity;
       this.keys.set(key!, { value: value!, expiresAt: this.clock() + ttlMs });
-      return option === 'GET' ? before : 'OK';
+      return 'OK';
+    },
+    GETSET: (key, value) => {
+      const before = this.value(key!, isText) ?? false;
+      this.keys.set(key!, { value: value!, expiresAt: Infinity });
+      return before;
     },
     RENAME: (from, to) => {
       const stored = this.getEntry(from!);
@@ -86,16 +101,16 @@ export class Keyspace {
       return rank < 0 ? false : rank;
     },
     ZRANGE: (key, from, to, ...options) => this.range(key!, from!, to!, options),
+    ZRANGEBYSCORE: (key, from, to, limit, offset, count) => {
+      if (limit !== 'LIMIT') throw new Error('ERR syntax error');
+      const all = this.value(key!, isSet)?.sorted() ?? [];
+      const found = all.filter(([, score]) => score >= Number(from) && score <= Number(to));
+      return Table.of(found.slice(Number(offset), Number(offset) + Number(count)).map(([name]) => name));
+    },
   };
 
   private range(key: string, from: string, to: string, options: readonly string[]): Table {
     const all = this.value(key, isSet)?.sorted() ?? [];
-    if (options[0] === 'BYSCORE') {
-      const [, limit, offset, count] = options;
-      if (limit !== 'LIMIT') throw new Error('ERR syntax error');
-      const found = all.filter(([, score]) => score >= Number(from) && score <= Number(to));
-      return Table.of(found.slice(Number(offset), Number(offset) + Number(count)).map(([name]) => name));
-    }
     const end = Number(to) < 0 ? all.length + Number(to) : Number(to);
     const found = all.slice(Number(from), end + 1);
     if (options[0] === 'WITHSCORES') return Table.of(found.flatMap(([name, score]) => [name, String(score)]));

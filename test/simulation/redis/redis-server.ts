@@ -5,7 +5,15 @@ import { Table } from './lua-runtime.js';
 /** Receives the messages of one connection. */
 export type Subscriber = (channel: string, message: string) => void;
 
-const WRITE_COMMANDS = ['SET', 'RENAME', 'DEL', 'PEXPIRE', 'ZADD', 'ZREM'];
+/** A renewal that the server has run, and whether its claim had an unexpired lease before and after the script. */
+export interface Renewal {
+  readonly queue: string;
+  readonly claim: string;
+  readonly wasAlive: boolean;
+  readonly isAlive: boolean;
+}
+
+const WRITE_COMMANDS = ['SET', 'GETSET', 'RENAME', 'DEL', 'PEXPIRE', 'ZADD', 'ZREM'];
 
 const compiled = new Map<string, Script>();
 
@@ -27,6 +35,7 @@ export class RedisServer {
     private readonly script: string,
     /** Called when a script throws, because it has a mistake or uses a command that is not simulated. */
     private readonly onScriptError: (error: unknown) => void = () => undefined,
+    private readonly onRenewal: (renewal: Renewal) => void = () => undefined,
   ) {
     this.replica = this.keyspace.copy();
   }
@@ -42,12 +51,24 @@ export class RedisServer {
     this.isCached = true;
     const redis = new Table([['call', (...values: unknown[]) => [this.call(toArguments(values))]]]);
     const script = getCompiledScript(this.script);
+    const isAlive = (queue: string, claim: string): boolean =>
+      this.keyspace.findLiveSequence(queue, claim) !== undefined;
+    const renewals = parseRenewals(keys, args).map((each) => ({ ...each, wasAlive: isAlive(each.queue, each.claim) }));
     try {
-      return toReply(script({ KEYS: Table.of(keys), ARGV: Table.of(args.map(String)), redis }));
+      const reply = toReply(script({ KEYS: Table.of(keys), ARGV: Table.of(args.map(String)), redis }));
+      for (const each of renewals) this.onRenewal({ ...each, isAlive: isAlive(each.queue, each.claim) });
+      return reply;
     } catch (error) {
       this.onScriptError(error);
       throw error;
     }
+  }
+
+  /** Runs the call that `forceRelease` sends. Returns the sequence of the claim, or undefined if it was gone. */
+  evict(queue: string, claim: string): bigint | undefined {
+    const sequence = this.keyspace.findLiveSequence(queue, claim);
+    if (sequence !== undefined) this.run([queue], [0, 'e', claim]);
+    return sequence;
   }
 
   subscribe(channel: string, subscriber: Subscriber): void {
@@ -133,6 +154,16 @@ export class RedisServer {
     const micros = Math.floor(this.clock() * 1_000);
     return Table.of([String(Math.floor(micros / 1e6)), String(micros % 1e6)]);
   }
+}
+
+/** Returns the renewals in a batch of calls, whose format `calls.lua.ts` documents. */
+function parseRenewals(
+  keys: readonly string[],
+  [, verbs, ...payloads]: readonly (string | number)[],
+): Pick<Renewal, 'queue' | 'claim'>[] {
+  return payloads.flatMap((payload, index) =>
+    String(verbs)[index] === 'r' ? [{ queue: keys[index]!, claim: String(payload).split(':').at(-1)!.trim() }] : [],
+  );
 }
 
 function getCompiledScript(text: string): Script {

@@ -62,7 +62,7 @@ export class Caller {
     const several = ['a', 'b', 'c'].filter(() => rng.chance(0.6));
     this.keys = role.keys ?? (several.length > 0 && rng.chance(0.2) ? several : rng.oneOf('a', 'a', 'b'));
     this.maxHolders = isReserved ? 1 : rng.oneOf(1, 1, 1, 1, 2, Infinity);
-    this.workMs = pace * rng.oneOf(0, 1, 10, 50, 400, 1_000);
+    this.workMs = pace * rng.oneOf(0, 1, 10, 50, 400, process.family.maxWorkMs ?? 1_000);
     this.abort = rng.chance(0.3) ? new AbortController() : undefined;
     this.options = {
       ...(!isReserved && {
@@ -77,12 +77,16 @@ export class Caller {
     };
   }
 
+  private get hasBody(): boolean {
+    return this.kind === 'run' || this.kind === 'reenter';
+  }
+
   async call(): Promise<void> {
     const { simulation, rng, history } = this.context;
     const { calm, name: caller, process } = this;
     const { waitMs = 0, maxHoldMs = Infinity } = this.options;
     const requested = { caller, process: process.name, keys: [this.keys].flat(), now: process.machine.now() };
-    history.record('requested', { ...requested, waitMs, maxHoldMs, calm });
+    history.record('requested', { ...requested, waitMs, maxHoldMs, calm, hasBody: this.hasBody });
     const abort = (): void => {
       this.abortedAt = simulation.time;
       this.abort!.abort(this.abort);
@@ -99,7 +103,7 @@ export class Caller {
   private async acquire(): Promise<void> {
     const { process, options, keys } = this;
     const { rng, history } = this.context;
-    if (this.kind === 'run' || this.kind === 'reenter') {
+    if (this.hasBody) {
       const { runWithReservation } = this.role;
       const canHoldLonger = options.maxHoldMs === undefined && runWithReservation === undefined;
       const runOptions: RunOptions = {

@@ -21,6 +21,7 @@ export class LockObserver {
 
   onAcquired(caller: string, process: Process, lock: Lock, maxHolders: number): Holder {
     const { history } = this.context;
+    const { machine } = process;
     const { signal, waitedMs } = lock;
     const holder = { caller, process, lock, signal, maxHolders };
     signal.addEventListener('abort', () => this.onLost(holder), { once: true });
@@ -28,7 +29,7 @@ export class LockObserver {
     const lostBy = (signal.reason as LockLostError | undefined)?.reason;
     for (const [key, token] of lock.fencingTokens) {
       const details = { caller, process: process.name, key, maxHolders, token, waitedMs, held, lostBy };
-      history.record('acquired', { ...details, hasConsistentClocks: process.machine.hasConsistentClocks });
+      history.record('acquired', { ...details, now: machine.now(), hasConsistentClocks: machine.hasConsistentClocks });
       if (!this.holders.has(key)) this.holders.set(key, new Set());
       this.holders.get(key)!.add(holder);
     }

@@ -45,7 +45,7 @@ export function startProcess(context: SimulationContext, family: Family, store: 
     });
   }
   machine.onWake = () => history.record('woke', { process: name, now: machine.now() });
-  history.record('started', { process: name, latencyMs: network.latencyMs });
+  history.record('started', { process: name, backend: backend.name, latencyMs: network.latencyMs });
   return process;
 }
 

@@ -16,6 +16,7 @@ export class RecordingBackend implements LockBackend {
   readonly name: string;
   readonly records: RecordStore;
   readonly hasSessions: boolean;
+  readonly acceptsLateRenewals: boolean;
   readonly maxConcurrentAttempts?: number;
   /** Not recorded here, because `Reserver` records the calls that cause these requests. */
   readonly updateReservation?: NonNullable<LockBackend['updateReservation']>;
@@ -29,6 +30,7 @@ export class RecordingBackend implements LockBackend {
     this.name = delegate.name;
     this.records = delegate.records;
     this.hasSessions = delegate.hasSessions === true;
+    this.acceptsLateRenewals = delegate.acceptsLateRenewals === true;
     if (delegate.maxConcurrentAttempts !== undefined) this.maxConcurrentAttempts = delegate.maxConcurrentAttempts;
     if (delegate.updateReservation !== undefined) this.updateReservation = delegate.updateReservation.bind(delegate);
   }

@@ -29,6 +29,7 @@ export class FaultyNetwork implements LockBackend {
   /** Whether notifications arrive. */
   notifications = true;
   hasSessions = false;
+  acceptsLateRenewals = false;
   /** Exists only if the real backend has reservations. */
   readonly updateReservation?: (request: ReservationRequest) => Promise<ReservationResponse>;
 

@@ -34,6 +34,7 @@ interface FaultyBackendOptions {
 export class FaultyBackend implements LockBackend {
   readonly name: string;
   readonly hasSessions: boolean;
+  readonly acceptsLateRenewals: boolean;
   /** The records of the wrapped backend. Their calls get no faults. */
   readonly records: RecordStore;
   /** Exists only if the wrapped backend has reservations. */
@@ -50,6 +51,7 @@ export class FaultyBackend implements LockBackend {
   ) {
     this.name = backend.name;
     this.hasSessions = backend.hasSessions === true;
+    this.acceptsLateRenewals = backend.acceptsLateRenewals === true;
     this.records = backend.records;
     this.plan = plan;
     this.clock = clock;

@@ -1,8 +1,14 @@
 import { until } from '../time/until.js';
 import { findFreePort } from './free-port.js';
-import { type RedisServer, startRedisServer } from './redis-server.js';
+import { type RedisConfig, type RedisServer, startRedisServer } from './redis-server.js';
 
 const HASH_SLOTS = 16_384;
+const FAST_REPLICATION: RedisConfig = {
+  // A primary waits for 5 s before it starts a diskless synchronization.
+  'repl-diskless-sync': 'no',
+  // Clients are told of a replica only after it has received something.
+  'repl-ping-replica-period': 1,
+};
 
 export interface RedisCluster {
   readonly nodes: readonly RedisServer[];
@@ -14,13 +20,13 @@ export interface RedisCluster {
 }
 
 /** Starts primaries with equal shares of the hash slots, and without replicas. Needs Redis 7 or later. */
-export async function startRedisCluster(size = 3): Promise<RedisCluster> {
+export async function startRedisCluster(size = 3, config = FAST_REPLICATION): Promise<RedisCluster> {
   const started: { server: RedisServer; busPort: number }[] = [];
   const stop = async (): Promise<void> => {
     await Promise.all(started.map(({ server }) => server.stop()));
   };
   try {
-    await Promise.all(Array.from({ length: size }, async () => started.push(await startNode())));
+    await Promise.all(Array.from({ length: size }, async () => started.push(await startNode(config))));
     await Promise.all(
       started.map(({ server: { admin } }, index) =>
         admin.call('CLUSTER', 'ADDSLOTSRANGE', ...getSlotRange(index, size)),
@@ -45,7 +51,7 @@ export async function startRedisCluster(size = 3): Promise<RedisCluster> {
   }
   const nodes = started.map(({ server }) => server);
   const addReplica = async (primary: RedisServer): Promise<RedisServer> => {
-    const { server: replica, busPort } = await startNode();
+    const { server: replica, busPort } = await startNode(config);
     const others = started.map(({ server }) => server);
     started.push({ server: replica, busPort });
     for (const { admin } of others) await admin.call('CLUSTER', 'MEET', '127.0.0.1', replica.port, busPort);
@@ -63,7 +69,7 @@ export async function startRedisCluster(size = 3): Promise<RedisCluster> {
   return { nodes, startupNodes: nodes.map(({ port }) => ({ host: '127.0.0.1', port })), addReplica, stop };
 }
 
-async function startNode(): Promise<{ server: RedisServer; busPort: number }> {
+async function startNode(config: RedisConfig): Promise<{ server: RedisServer; busPort: number }> {
   let busPort = 0;
   const server = await startRedisServer({
     config: async () => {
@@ -73,10 +79,7 @@ async function startNode(): Promise<{ server: RedisServer; busPort: number }> {
         // By default, it is the client port plus 10000, which may be no valid port.
         'cluster-port': busPort,
         'cluster-announce-ip': '127.0.0.1',
-        // A primary waits for 5 s before it starts a diskless synchronization.
-        'repl-diskless-sync': 'no',
-        // Clients are told of a replica only after it has received something.
-        'repl-ping-replica-period': 1,
+        ...config,
       };
     },
   });

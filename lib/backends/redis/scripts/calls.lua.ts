@@ -5,7 +5,8 @@ import { RESERVATIONS_LUA } from './reservations.lua.js';
 
 /**
  * The Lua script that does all work on the server. It runs a batch of calls for one bucket, in order. The calls are
- * independent: an error in one call does not affect the others.
+ * independent: an error in one call does not affect the others. The script uses only what Redis 6.0 has, such as GETSET
+ * and ZRANGEBYSCORE, because some hosted services offer no newer version.
  *
  * ```text
  * KEYS[i]      the queue of the i-th call, or its record (g p), or the index of a group of records (n o)
@@ -62,7 +63,7 @@ elseif not CLUSTER and ARGV[2] == 'j' then
   local digits = time[1] .. string.sub('00000' .. time[2], -6)
   local now = tonumber(digits)
   if now <= tonumber(ARGV[1]) then
-    local previous = redis.call('SET', KEYS[2], digits, 'GET')
+    local previous = redis.call('GETSET', KEYS[2], digits)
     if tonumber(previous or 0) >= now then
       redis.call('SET', KEYS[2], previous)
     elseif redis.call('SET', KEYS[1], digits .. ' ' .. ARGV[3], 'NX', 'PX', string.match(ARGV[3], '^%d+:(%d+)')) then
@@ -93,7 +94,7 @@ local function nextSequence()
     issuedSequence = issuedSequence + 1
   else
     local rangeSize = #verbs
-    local previous = tonumber(redis.call('SET', lastSequenceKey, nowMicros + rangeSize, 'GET') or 0)
+    local previous = tonumber(redis.call('GETSET', lastSequenceKey, nowMicros + rangeSize) or 0)
     if previous >= nowMicros then redis.call('SET', lastSequenceKey, previous + 1 + rangeSize) end
     issuedSequence = math.max(nowMicros, previous + 1)
   end
@@ -198,7 +199,7 @@ local function createSlowPath()
   -- Returns the stored claim, including its description, or nil. Looks the claim up by its sequence, and falls back to
   -- a scan by id, because after a failover the queue may contain the claim with a different sequence.
   local function findClaim(queue, sequence, name)
-    local claim = redis.call('ZRANGE', queue, sequence, sequence + 0.5, 'BYSCORE', 'LIMIT', 0, 1)[1]
+    local claim = redis.call('ZRANGEBYSCORE', queue, sequence, sequence + 0.5, 'LIMIT', 0, 1)[1]
     if claim and string.find(claim, name, 1, true) == 1 then return claim end
     return findById(queue, parseClaimId(name))
   end
@@ -218,10 +219,11 @@ local function createSlowPath()
     end
     -- A stale copy may also list this claim as waiting behind another claim. That other claim is either alive, or its
     -- withdrawal was lost in the failover. Fail the renewal, so that the client retries: a leftover entry expires
-    -- before this claim does.
+    -- before this claim does, and is removed here.
     local size = countClaims(queue)
     local firstWaiterRank = size > 1 and size + getHolders(queue, size).count
     if firstWaiterRank and redis.call('ZRANK', queue, claim) >= firstWaiterRank then
+      removeExpired(queue)
       return { 'failed', 'the server does not know yet that the claim was granted' }
     end
     extendQueueTtl(queue, leaseMs)

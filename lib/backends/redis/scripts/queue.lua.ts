@@ -230,7 +230,7 @@ end
 -- Removes the claims whose leases have expired. Called before a queue is read.
 local function removeExpired(queue)
   while true do
-    local expired = redis.call('ZRANGE', queue, -nowMs, 0, 'BYSCORE', 'LIMIT', 0, 100)
+    local expired = redis.call('ZRANGEBYSCORE', queue, -nowMs, 0, 'LIMIT', 0, 100)
     if #expired == 0 then return end
     for i = 1, #expired do expired[i] = string.sub(expired[i], 2) end
     removeAndGrant(queue, expired)

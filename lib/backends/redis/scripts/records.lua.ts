@@ -27,7 +27,7 @@ end
 
 -- Removes up to two expired names, which is more than a write adds, and lets the index expire with its last record.
 local function cleanUpIndex(indexKey)
-  local expired = redis.call('ZRANGE', indexKey, 0, nowMs - 1, 'BYSCORE', 'LIMIT', 0, 2)
+  local expired = redis.call('ZRANGEBYSCORE', indexKey, 0, nowMs - 1, 'LIMIT', 0, 2)
   if #expired > 0 then redis.call('ZREM', indexKey, unpack(expired)) end
   local latestExpiry = redis.call('ZRANGE', indexKey, -1, -1, 'WITHSCORES')[2]
   if latestExpiry then redis.call('PEXPIRE', indexKey, latestExpiry - nowMs + 1) end

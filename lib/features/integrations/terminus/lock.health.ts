@@ -67,7 +67,7 @@ export class LockHealthIndicator implements OnModuleDestroy {
   /**
    * Returns `up` if a lock could be acquired, or if the server responded that its key is busy. In the result,
    * `latencyMs` is the duration of the acquisition, and `warnings` lists server settings that can cause locks to fail
-   * or be lost.
+   * or be lost. While there are warnings, each call also checks those settings again.
    *
    * Returns `down` if the server failed or did not respond within `timeoutMs`. The error is logged instead of returned,
    * because it may contain server names. Also returns `down` as soon as the application starts to shut down, so that
@@ -90,7 +90,11 @@ export class LockHealthIndicator implements OnModuleDestroy {
       throw timeout.signal.reason;
     };
     try {
-      const latencyMs = await waitWithTimeout(systemClock, timeoutMs, probe(locks, timeout.signal), onTimeout, false);
+      const [latencyMs] = await Promise.all([
+        waitWithTimeout(systemClock, timeoutMs, probe(locks, timeout.signal), onTimeout, false),
+        // Only the lock decides the status, so a slow check of the settings must not use up the time of the caller.
+        refreshWarnings(locks, timeoutMs / 2),
+      ]);
       const { warnings = [] } = locks.backend;
       return createResult(key, 'up', { backend, latencyMs, ...(warnings.length > 0 && { warnings }) });
     } catch (error) {
@@ -133,6 +137,12 @@ function reportDown<Key extends string>(key: Key, details: object): HealthResult
   };
   if (HealthIndicatorService !== undefined || HealthCheckError === undefined) return result;
   throw new HealthCheckError(`Health check '${key}' failed`, result);
+}
+
+/** Checks the server again if it has warnings, so that those whose cause is gone end. It never rejects. */
+async function refreshWarnings({ backend }: LockManager, timeoutMs: number): Promise<void> {
+  if (backend.verify === undefined || (backend.warnings ?? []).length === 0) return;
+  await waitWithTimeout(systemClock, timeoutMs, backend.verify()).catch(() => undefined);
 }
 
 /** Acquires and releases a lock. Returns how long the acquisition took, in milliseconds. */

@@ -67,6 +67,8 @@ export interface CronPlan extends ActiveSchedule {
 export interface StartWindow {
   /** When the tick came due. For an interval, that is when the timer of this replica fired. */
   readonly dueAt: number;
+  /** When the next tick comes due. From then on, the tick does not start if a backend failure has delayed it. */
+  readonly nextDueAt: number;
   /** From this time on, the tick does not start, whatever has delayed it. */
   readonly closesAt: number;
   /** When no replica starts the tick anymore, if that is later than `closesAt`. */
@@ -98,9 +100,9 @@ export function createStartWindow(
   dueAt: number,
   nextDueAt: number,
 ): StartWindow {
-  // A tick that a replica has won may need some retries for its lock, even if the next tick is due by then.
+  // On a slow backend, the next tick may be due before a tick has its lock. The tick must still run.
   const lengthMs = Math.min(Math.max(nextDueAt - dueAt, GRACE_PERIOD_MS), catchUpMs + MAX_BUSY_DELAY_MS);
-  return { dueAt, closesAt: dueAt + lengthMs, activeSince, catchUpMs };
+  return { dueAt, nextDueAt, closesAt: dueAt + lengthMs, activeSince, catchUpMs };
 }
 
 /** Returns how much of `catchUpMs` the outages of the application and the backend have left. It may be negative. */

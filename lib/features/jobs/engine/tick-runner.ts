@@ -8,7 +8,7 @@ import { isLockError } from '../../../errors/lock.error.js';
 import { retry } from '../../../utils/retry.js';
 import { sleep } from '../../../utils/sleep.js';
 import { describeError } from '../records/describe-error.js';
-import { GRACE_PERIOD_MS, type RunEntry } from '../records/job-record.js';
+import { GRACE_PERIOD_MS, type OutcomeEntry, type RunEntry } from '../records/job-record.js';
 import { POLL_INTERVAL_MS } from './crash-detector.js';
 import type { JobDefinition } from './job-definition.interface.js';
 import type { JobReporter } from './job-reporter.js';
@@ -25,6 +25,9 @@ const KEY_RETENTION_MS = 2 * GRACE_PERIOD_MS;
  * needs one more poll to declare a crash. So the reads cover more than one poll, and are less than one poll apart.
  */
 const RECHECK_DELAY_MS = 0.8 * POLL_INTERVAL_MS;
+
+/** Why the method of a run was not called. */
+type Cancellation = Pick<OutcomeEntry, 'outcome' | 'isReplaced'>;
 
 /** A run that this replica has won. */
 export interface WonRun {
@@ -61,14 +64,14 @@ export class TickRunner {
     const heartbeat = new AbortController();
     const heartbeats = runtime.runDetached(() => sendHeartbeats(runtime, entry, heartbeat.signal));
     const cancelAs =
-      (outcome: TickOutcome): Decision =>
+      (cancellation: Cancellation): Decision =>
       (record) =>
-        cancelRun(record, { ...entry, outcome });
-    let recordOutcome = cancelAs('missed');
+        cancelRun(record, { ...entry, ...cancellation });
+    let recordOutcome = cancelAs({ outcome: 'missed' });
     try {
       await this.runUnderLock(
         run,
-        (outcome) => (recordOutcome = cancelAs(outcome)),
+        (cancellation) => (recordOutcome = cancelAs(cancellation)),
         async (lock) => {
           const startedAt = runtime.clock.now();
           const finish = (outcome: TickOutcome, error?: unknown, errorText?: string): void => {
@@ -102,11 +105,11 @@ export class TickRunner {
   /**
    * Calls `body` under the lock of the run, and retries after backend errors while the window of the run is open.
    *
-   * @param onRefused Called instead of `body` if the key is taken.
+   * @param onCanceled Called instead of `body` if the key is taken, or if a later tick replaces this one.
    */
   private async runUnderLock(
     run: WonRun,
-    onRefused: (outcome: TickOutcome) => void,
+    onCanceled: (cancellation: Cancellation) => void,
     body: (lock: Lock) => Promise<void>,
   ): Promise<void> {
     const { locks, runtime, definition } = this;
@@ -137,7 +140,9 @@ export class TickRunner {
       } as const;
       return locks[INTERNALS].run(key, options, async (lock) => {
         isGranted = true;
-        if (!isLate() || (await this.confirmRun(entry))) await body(lock);
+        if (this.isReplaced(window))
+          onCanceled(isLate() ? { outcome: 'missed' } : { outcome: 'skipped', isReplaced: true });
+        else if (!isLate() || (await this.confirmRun(entry))) await body(lock);
       });
     };
     try {
@@ -151,13 +156,24 @@ export class TickRunner {
       if (isGranted || !isLockError(error)) throw error;
       // All ticks of a `@Timeout` have the same key, which an earlier run may hold. Any other key is taken only if the
       // record has gone back in time.
-      if (error.code === 'LOCK_NOT_ACQUIRED') onRefused(this.isTimeout ? 'skipped' : 'unknown');
+      if (error.code === 'LOCK_NOT_ACQUIRED') onCanceled({ outcome: this.isTimeout ? 'skipped' : 'unknown' });
       else if (error.code !== 'LOCK_BACKEND') throw error;
     }
   }
 
   private get isTimeout(): boolean {
     return this.definition.timing.kind === 'timeout';
+  }
+
+  /**
+   * Returns whether a backend failure has delayed a run until the next tick is due. A backend can store records while
+   * it grants no locks, as Redis does without its standbys. All ticks of that time would otherwise start together.
+   * The failures of other locks count too, because the requests of this run may have waited behind theirs.
+   */
+  private isReplaced({ dueAt, nextDueAt }: StartWindow): boolean {
+    const { clock, lastFailedAttemptAt } = this.runtime;
+    const sinceFailureMs = clock.now() - Math.max(lastFailedAttemptAt, this.store.lastFailureAt);
+    return !this.isTimeout && clock.wall() >= nextDueAt && sinceFailureMs < clock.wall() - dueAt;
   }
 
   /**

@@ -30,7 +30,8 @@
  * - A tick is due. One write moves the cursor to the tick and adds an entry to `running`. The writer takes the tick's
  *   lock, calls the method and sends heartbeats. A second write moves the entry to `recent`. The other replicas find
  *   that the cursor has reached the tick, and do not run it. If the lock is refused, the writer records 'unknown'
- *   ('skipped' for a `@Timeout`). If the backend fails until the window closes, it records 'missed'.
+ *   ('skipped' for a `@Timeout`). If the backend fails until the window closes, it records 'missed'. If it fails only
+ *   until the next tick is due, the writer records 'skipped'.
  * - `running` is full. The tick is 'skipped'.
  * - Several ticks are due. The same write moves the cursor over all of them, and adds entries to `recent`, which the
  *   writer reports: 'skipped' for the ticks of the last 30 s if the latest replaces them, and 'missed' for the others.

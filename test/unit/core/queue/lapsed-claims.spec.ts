@@ -11,10 +11,11 @@ import { flushPromises } from '../../../support/time/virtual-clock.js';
 const LEASE = 1_000;
 
 /** Returns a process whose renewals reach the backend, although it gets no responses. So only it sees the lease end. */
-function setUp({ hasSessions = false } = {}) {
+function setUp({ hasSessions = false, acceptsLateRenewals = false } = {}) {
   const world = new TestCluster();
   const { locks, network } = world.process({ leaseMs: LEASE, drainMs: 0 });
   network.hasSessions = hasSessions;
+  network.acceptsLateRenewals = acceptsLateRenewals;
   const other = world.process({ leaseMs: LEASE, waitMs: Infinity }).locks;
   const startBody = async (options: RunOptions = {}) => {
     const [started, ended] = [createDeferred<Lock>(), createDeferred<void>()];
@@ -41,8 +42,8 @@ function createDeferred<T>(): { promise: Promise<T>; resolve: (value: T) => void
   return { promise: new Promise<T>((done) => (resolve = done)), resolve };
 }
 
-describe.each([{ hasSessions: false }, { hasSessions: true }])(
-  'a lease that has ended only in the view of its process (hasSessions: $hasSessions)',
+describe.each([{ hasSessions: false }, { hasSessions: true }, { acceptsLateRenewals: true }])(
+  'a lease that has ended only in the view of its process (%j)',
   (kind) => {
     it('leaves the key with the body until the body ends', async () => {
       const { clock, locks, other, startBody, expireLease } = setUp(kind);
@@ -137,6 +138,58 @@ describe.each([{ hasSessions: false }, { hasSessions: true }])(
   },
 );
 
+describe('a lapsed claim on a backend that accepts late renewals', () => {
+  const kind = { acceptsLateRenewals: true };
+
+  it.each(['none', 'reply lost'] as const)('keeps the key for as long as the body runs (fault: %s)', async (fault) => {
+    const { clock, locks, network, other, startBody, expireLease } = setUp(kind);
+    const { lock, call, end } = await startBody();
+    const next = trackPromise(other.acquire('a'));
+    await expireLease(lock);
+    network.fault = (request) => (request === 'renew' ? fault : 'none');
+    await clock.advance(20 * LEASE);
+    expect([next.state, lock.held]).toEqual(['pending', false]);
+    end();
+    await clock.advance(0);
+    expect([next.state, call.error]).toEqual(['fulfilled', expect.any(LockLostError)]);
+    expect(getRetainedState(locks)).toEqual(NO_RETAINED_STATE);
+  });
+
+  it('is renewed at once, because the backend may be about to let it expire', async () => {
+    const { clock, other, startBody } = setUp(kind);
+    const { lock } = await startBody();
+    clock.stall(LEASE - 2);
+    await clock.advance(5 * LEASE);
+    expect([lock.held, await other.tryAcquire('a')]).toEqual([false, null]);
+  });
+
+  it('is no longer renewed when the backend has lost it', async () => {
+    const { clock, network, startBody, expireLease, dropQueue } = setUp(kind);
+    await expireLease((await startBody()).lock);
+    await dropQueue();
+    const renewals = network.count('renew');
+    await clock.advance(5 * LEASE);
+    expect([network.count('renew'), network.count('attempt')]).toEqual([renewals + 1, 1]);
+  });
+
+  it('is no longer renewed after the close', async () => {
+    const { clock, locks, other, startBody, expireLease } = setUp(kind);
+    await expireLease((await startBody()).lock);
+    await Promise.all([locks.close(), clock.advance(2 * LEASE)]);
+    expect(await other.tryAcquire('a')).not.toBeNull();
+  });
+
+  it('is no longer renewed when only a lock from acquire() still shares it', async () => {
+    const { clock, locks, other, startBody, expireLease } = setUp(kind);
+    const { lock, end } = await startBody({ mode: 'shared' });
+    await locks.acquire('a', { mode: 'shared' });
+    await expireLease(lock);
+    end();
+    await clock.advance(2 * LEASE);
+    expect(await other.tryAcquire('a')).not.toBeNull();
+  });
+});
+
 describe('a renewal that is answered after the end of the lease', () => {
   it('withdraws nothing, even if the backend reports the claim as lost', async () => {
     const { clock, network, startBody, dropQueue } = setUp();
@@ -154,8 +207,8 @@ describe('a renewal that is answered after the end of the lease', () => {
 });
 
 describe('a lost lock that nobody releases', () => {
-  it('is no longer renewed, and leaves nothing behind when the backend lets it expire', async () => {
-    const { clock, locks, network, expireLease } = setUp();
+  it.each([{}, { acceptsLateRenewals: true }])('is no longer renewed, and leaves nothing behind (%j)', async (kind) => {
+    const { clock, locks, network, expireLease } = setUp(kind);
     await expireLease(await locks.acquire('a'));
     const renewals = network.count('renew');
     expect(getRetainedState(locks)).toEqual(NO_RETAINED_STATE);

@@ -293,7 +293,7 @@ describe('a failed request', () => {
     const world = new TestCluster();
     const { locks, link, requests } = startProcess(world);
     link.intercept = () => Promise.reject(new Error('connection refused'));
-    const result = trackPromise(locks.reserve('a', { ...TTL, timeoutMs: 2_000 }));
+    const result = trackPromise(locks.reserve('a', { ...TTL, owner: 'ann', timeoutMs: 2_000 }));
     await world.clock.advance(1_999);
     expect(result.state).toBe('pending');
     await world.clock.advance(1);
@@ -306,7 +306,7 @@ describe('a failed request', () => {
   it('is not repeated after a permanent error', async () => {
     const { locks, link, requests } = startProcess(new TestCluster());
     link.intercept = () => Promise.reject(new LockConfigError('wrong password'));
-    await expect(locks.reserve('a', TTL)).rejects.toThrow('wrong password');
+    await expect(locks.reserve('a', { ...TTL, owner: 'ann' })).rejects.toThrow('wrong password');
     expect(requests).toHaveLength(1);
   });
 
@@ -330,6 +330,109 @@ describe('a failed request', () => {
     await world.clock.advance(2_000);
     expect(results.map(({ state }) => state)).toEqual(['fulfilled', 'rejected', 'fulfilled']);
     expect(requests.map(({ key }) => key)).toEqual(['0', '2']);
+  });
+});
+
+describe('a failed reserve without an owner', () => {
+  const loseResponses: Interceptor = async (_, execute) => {
+    await execute();
+    throw new Error('connection reset');
+  };
+  const refuse: Interceptor = () => Promise.reject(new NotSentError(new Error('connection refused')));
+
+  it.each([
+    { outageMs: 18_000, keysLeft: 0 },
+    { outageMs: 21_000, keysLeft: 1 },
+  ])('leaves $keysLeft keys if the outage lasts for another $outageMs ms', async ({ outageMs, keysLeft }) => {
+    const world = new TestCluster();
+    const { locks, link } = startProcess(world);
+    link.intercept = loseResponses;
+    const call = trackPromise(locks.reserve('a', TTL));
+    await world.clock.advance(5_000);
+    expect(call.error).toMatchObject({ code: 'LOCK_BACKEND' });
+    await world.clock.advance(outageMs);
+    link.intercept = (_, execute) => execute();
+    await world.clock.advance(15_000);
+    expect([await world.queueLength('a'), getRetainedState(locks)]).toEqual([keysLeft, NO_RETAINED_STATE]);
+  });
+
+  it('releases all keys of a list, and reports those that it had reported as reserved', async () => {
+    const world = new TestCluster();
+    const { locks, link, events } = startProcess(world);
+    link.intercept = (request, execute) =>
+      request.type === 'reserve' && request.key === 'b' ? loseResponses(request, execute) : execute();
+    trackPromise(locks.reserve(['a', 'b'], TTL));
+    await world.clock.advance(5_001);
+    expect([await world.queueLength('a'), await world.queueLength('b')]).toEqual([0, 0]);
+    expect(events.map(({ type, key }) => `${type} ${key}`)).toEqual(['reserved a', 'reservation-released a']);
+  });
+
+  it('releases a key of a refused list, although its own repeated request has confirmed it', async () => {
+    const world = new TestCluster();
+    const { locks, link } = startProcess(world);
+    link.intercept = loseFirstResponse('reserve');
+    const call = trackPromise(locks.reserve(['a', 'b'], TTL));
+    await flushPromises();
+    await locks.reserve('b', TTL);
+    await world.clock.advance(1_000);
+    expect([call.value?.reserved, await world.queueLength('a')]).toEqual([false, 0]);
+  });
+
+  it.each([500, 8_000])('releases the key if the request arrives only after %i ms', async (delayMs) => {
+    const world = new TestCluster();
+    const { locks, link } = startProcess(world);
+    link.intercept = (request, execute) =>
+      request.type === 'reserve' ? world.after(delayMs).then(execute) : execute();
+    trackPromise(locks.reserve('a', { ...TTL, timeoutMs: 100 }));
+    await world.clock.advance(delayMs);
+    expect(await world.queueLength('a')).toBe(1);
+    await world.clock.advance(10_000);
+    expect(await world.queueLength('a')).toBe(0);
+  });
+
+  it('leaves the reservation of a later call alone', async () => {
+    const world = new TestCluster();
+    const { locks, link } = startProcess(world);
+    link.intercept = hang;
+    trackPromise(locks.reserve('a', TTL));
+    await world.clock.advance(5_001);
+    link.intercept = (_, execute) => execute();
+    await locks.reserve('a', TTL);
+    await world.clock.advance(30_000);
+    expect(await world.queueLength('a')).toBe(1);
+  });
+
+  it('sends no withdrawal if no request was sent', async () => {
+    const world = new TestCluster();
+    const { locks, link, requests } = startProcess(world);
+    link.intercept = refuse;
+    trackPromise(locks.reserve('a', TTL));
+    await world.clock.advance(30_000);
+    expect(requests.filter(({ type }) => type !== 'reserve')).toEqual([]);
+  });
+
+  it('is withdrawn if the close has rejected it', async () => {
+    const world = new TestCluster();
+    const { locks, link } = startProcess(world, { drainMs: 0 });
+    link.intercept = (request, execute) =>
+      request.type === 'reserve' ? execute().then(hang) : world.after(10).then(execute);
+    trackPromise(locks.reserve('a', TTL));
+    const keysLeft = trackPromise(locks.close().then(() => world.queueLength('a')));
+    await world.clock.advance(100);
+    expect(keysLeft.value).toBe(0);
+  });
+
+  it('delays the close only briefly during an outage, and sends nothing after it', async () => {
+    const world = new TestCluster();
+    const { locks, link, requests } = startProcess(world);
+    link.intercept = loseResponses;
+    trackPromise(locks.reserve('a', TTL));
+    await world.clock.advance(5_001);
+    const requestsAtClose = trackPromise(locks.close().then(() => requests.length));
+    await world.clock.advance(3_000);
+    expect(requestsAtClose.state).toBe('fulfilled');
+    await world.clock.advance(30_000);
+    expect(requests.length).toBe(requestsAtClose.value);
   });
 });
 
@@ -445,7 +548,7 @@ describe('a shutdown', () => {
     const world = new TestCluster();
     const { locks, link } = startProcess(world);
     link.intercept = hang;
-    const result = trackPromise(locks.reserve('a', { ...TTL, timeoutMs: Infinity }));
+    const result = trackPromise(locks.reserve('a', { ...TTL, owner: 'ann', timeoutMs: Infinity }));
     const closing = trackPromise(locks.close());
     await world.clock.advance(2_000);
     expect([result.error, closing.state]).toMatchObject([{ code: 'LOCK_BACKEND' }, 'fulfilled']);
