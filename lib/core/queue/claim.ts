@@ -13,6 +13,7 @@
  * | held               | lapsed    | the lease expires while the claim is in use            | onLost, onClosed  |
  * | held, lapsed       | releasing | the claim is revoked, evicted, not found or abandoned  | onLost            |
  * | lapsed             | releasing | `release` is called                                    |                   |
+ * | releasing          | (same)    | the attempt of a canceled claim is granted             | onGrantDiscarded  |
  * | releasing          | closed    | the claim has left the queue, or will expire by itself | onClosed          |
  *
  * A lapsed claim is lost for its callers, but the backend may still have it, and so keep the key for their code. If the
@@ -64,6 +65,8 @@ export interface ClaimSpec extends ClaimRequest {
 export interface ClaimListener<C> {
   /** The claim holds the key now. */
   onGranted(claim: C): void;
+  /** The backend has granted a claim that was canceled meanwhile, and is now withdrawn. */
+  onGrantDiscarded(claim: C): void;
   /** Other claims hold the key. The claim keeps waiting, unless this was its final attempt. */
   onRefused(claim: C, position: WaitingStatus): void;
   /** An attempt failed. The claim retries if it is still pending. */
@@ -332,6 +335,7 @@ export abstract class Claim implements BackendCall<ClaimStatus> {
     this.lastError = undefined;
     this.consecutiveFailures = 0;
     this.mayBeInBackend = status.held || !this.finalAttempt;
+    if (this.state === 'releasing' && status.held) this.listener.onGrantDiscarded(this);
     if (this.state === 'releasing') this.withdrawIfInBackend();
     else if (status.held) this.handleGrant(status, now);
     else this.handleRefusal(status);

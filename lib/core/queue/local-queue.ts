@@ -148,6 +148,10 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
     if (this.backlog.size > 0) this.dispatch();
   }
 
+  onGrantDiscarded(claim: LocalClaim): void {
+    if (!this.holders.claims.canAdmit(claim.maxHolders)) this.suspectExcludedClaims(claim);
+  }
+
   onRefused(claim: LocalClaim, { ahead }: WaitingStatus): void {
     const { waiter } = claim;
     if (waiter === undefined) return;
@@ -295,10 +299,7 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
   private handleConflictingGrant(claim: LocalClaim, waiter: LocalWaiter): void {
     const { claims } = this.holders;
     const { clock, timers } = this.runtime;
-    // If the new claim and the held claims cannot all hold the key together, the backend has lost a held claim. Renew
-    // the held claims to find out which of them is lost.
-    const held = [...claims].filter(({ isHeld }) => isHeld);
-    if (countHolders([...held, claim]) <= held.length) for (const { lease } of held) lease.markSuspect();
+    this.suspectExcludedClaims(claim);
     timers.cancel(this.conflictBackoffTimer);
     this.conflictBackoffTimer = timers.set(clock.now() + CONFLICT_BACKOFF_MS, true, () => this.dispatch());
     if (!waiter.isPastDeadline) {
@@ -307,6 +308,15 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
     }
     claim.release();
     if (waiter.isPastDeadline) this.reject(waiter, this.createNotAcquiredError(waiter));
+  }
+
+  /**
+   * If a granted claim and the held claims cannot all hold the key together, the backend has lost a held claim. This
+   * method then renews the held claims, to find out which of them is lost.
+   */
+  private suspectExcludedClaims(granted: LocalClaim): void {
+    const held = [...this.holders.claims].filter(({ isHeld }) => isHeld);
+    if (countHolders([...held, granted]) <= held.length) for (const { lease } of held) lease.markSuspect();
   }
 
   /**

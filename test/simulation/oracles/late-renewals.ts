@@ -8,8 +8,11 @@ const TOLERANCE_MS = MAX_TIMER_LAG_MS + 1;
 /** A running body on one of its keys. */
 interface Body extends Entry<'acquired'> {
   readonly claim: string | undefined;
-  /** When its `maxHoldMs` is over, by the monotonic clock of its process. */
-  readonly holdUntil: number;
+  /**
+   * When its `maxHoldMs` is over, by the monotonic clock of its process. That time begins between the grant and the
+   * start of the body, which may first wait for a renewal.
+   */
+  readonly holdUntil: { readonly earliest: number; readonly latest: number };
 }
 
 /**
@@ -49,7 +52,7 @@ function checkLapsedClaims(history: readonly Entry[]): string[] {
     now - Math.max(since, wokeNow.get(process) ?? 0);
   const isAbandoned = ({ caller, key, process, holdUntil }: Body, entry: Entry<'sent' | 'observed'>): boolean => {
     const { claim, gone, leaseMs } = leases.getLease(caller, key)!;
-    if (gone || stages.has(process) || entry.now >= holdUntil - TOLERANCE_MS) return false;
+    if (gone || stages.has(process) || entry.now >= holdUntil.earliest - TOLERANCE_MS) return false;
     return (entry.event === 'sent' && entry.call === 'withdraw') || getAwakeMs(entry, lapsed.get(claim)!) > leaseMs;
   };
 
@@ -62,9 +65,10 @@ function checkLapsedClaims(history: readonly Entry[]): string[] {
       bodies = bodies.filter(({ caller }) => caller !== entry.caller);
     }
     if (entry.event === 'acquired') {
-      const { hasBody, maxHoldMs } = requested.get(entry.caller)!;
+      const { hasBody, maxHoldMs, now: requestedAt } = requested.get(entry.caller)!;
       const claim = leases.getLease(entry.caller, entry.key)?.claim;
-      if (hasBody) bodies.push({ ...entry, claim, holdUntil: entry.now + maxHoldMs });
+      const holdUntil = { earliest: requestedAt + entry.waitedMs + maxHoldMs, latest: entry.now + maxHoldMs };
+      if (hasBody) bodies.push({ ...entry, claim, holdUntil });
     }
     if (entry.event === 'lossSignaled' && entry.reason === 'lease-expired') {
       const claim = leases.getLease(entry.caller, entry.key)?.claim;
@@ -81,7 +85,7 @@ function checkLapsedClaims(history: readonly Entry[]): string[] {
     if (stages.get(entry.process) === 'closed') found.push(`${what} was renewed after the close`);
     // A renewal that is due at the very end of a body may precede the release.
     if (lastBodyEndStep.get(claim) === entry.step) continue;
-    if (running.every(({ holdUntil }) => getAwakeMs(entry, holdUntil) > TOLERANCE_MS))
+    if (running.every(({ holdUntil }) => getAwakeMs(entry, holdUntil.latest) > TOLERANCE_MS))
       found.push(`${what} was renewed although no body may keep it`);
   }
   return found;

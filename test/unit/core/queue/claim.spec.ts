@@ -16,6 +16,7 @@ class RecordingClaim extends Claim {
   protected readonly isInUse = true;
   protected readonly listener: ClaimListener<RecordingClaim> = {
     onGranted: () => this.events.push('onGranted'),
+    onGrantDiscarded: () => this.events.push('onGrantDiscarded'),
     onRefused: () => this.events.push('onRefused'),
     onFailed: () => this.events.push('onFailed'),
     onLost: () => this.events.push('onLost'),
