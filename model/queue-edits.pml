@@ -2,19 +2,23 @@
  * P1: two processes never hold the key at one instant. ORDER: the sequences of successive grants rise.
  *
  * The queue of a key is one versioned value in a compare-and-swap store, with one line for each claim. A process swaps
- * the whole value, or lets the server edit the line of its own claim. A waiter may be granted the key without a write.
+ * the whole value, or lets the server edit some of its lines. A waiter may be granted the key without a write.
  *
  * The model follows one claim, whose process is the owner. Any request of the owner may be lost, get no answer, or be
  * executed after later requests, and its machine may be suspended. The rival stands for the other processes. It joins
  * and leaves at any moment, and counts as a holder whenever its line is first. The owner may drop that line at any
  * time, because the model checks only the lease of the owner. Clock drift is in exclusion.pml.
  *
+ * The rival drops an expired line by a swap or by an edit, which may be late. The line of the rival also stands for the
+ * other lines of an edit, such as another claim of the owner's process. Ordinals are not part of the model.
+ *
  * A request that gets its answer takes one step. That is the worst case, because a delay only uses up the lease.
  *
  * A model that cannot fail shows nothing. So each of these mistakes, given as -D, must be found by models.spec.ts:
  * JOIN_KEEPS_VERSION, JOIN_REPLACES_LINE, LEASE_FROM_REPEATED_JOIN, RENEW_KEEPS_VERSION, RENEW_WITHOUT_MATCH,
  * RENEW_OF_ANOTHER_SEQUENCE, LEAVE_WITHOUT_MATCH, GRANT_DESPITE_UNCONFIRMED_WRITE, GRANT_OF_ANOTHER_SEQUENCE,
- * LEASE_FROM_READ, MONOTONIC_CLOCK_ONLY.
+ * LEASE_FROM_READ, MONOTONIC_CLOCK_ONLY, DROP_WITHOUT_HEARTBEAT, DROP_KEEPS_VERSION, EDIT_APPLIES_PARTLY,
+ * LEASE_FROM_REFUSED_EDIT.
  */
 
 #define OWNER 0
@@ -49,6 +53,8 @@ bool holds, hasUnconfirmedWrite;
 /* State of the rival: the value that it has read, and the ticks until the heartbeat in that value expires. */
 Queue seen;
 byte observedLeft;
+/* The line that the last drop by an edit names. Sequence 0: no drop is on its way. */
+byte dropSequence, dropHeartbeat;
 
 /* Only ORDER needs it. */
 byte lastGranted;
@@ -56,6 +62,12 @@ byte lastGranted;
 #define isOwnerFirst (stored.sequence[OWNER] != 0 && !stored.isRivalAhead)
 #define isRivalFirst (stored.sequence[RIVAL] != 0 && !isOwnerFirst)
 #define matches (stored.sequence[OWNER] == sequence && stored.heartbeat == expected)
+#define isEdit (verb == join || verb == renew || verb == leave)
+#ifdef DROP_WITHOUT_HEARTBEAT
+#define dropMatches (dropSequence != 0 && stored.sequence[OWNER] == dropSequence)
+#else
+#define dropMatches (dropSequence != 0 && stored.sequence[OWNER] == dropSequence && stored.heartbeat == dropHeartbeat)
+#endif
 #ifdef MONOTONIC_CLOCK_ONLY
 #define isYoung (monotonicLeft > 0)
 #else
@@ -89,6 +101,15 @@ inline remove(i) {
  */
 inline commit(raisesVersion) {
   writes++;
+  /* Requests that can no longer take effect are forgotten, which saves states. */
+  do
+  :: writes == WRITES && nempty(late) -> late?_, _, _
+  :: writes < WRITES || empty(late) -> break
+  od;
+  if
+  :: !dropMatches -> dropSequence = 0; dropHeartbeat = 0
+  :: else
+  fi;
   if
   :: raisesVersion ->
        stored.version = writes;
@@ -100,6 +121,15 @@ inline commit(raisesVersion) {
   :: isOwnerFirst -> wasFirst = wasFirst | (1 << stored.sequence[OWNER])
   :: isRivalFirst -> assert(stored.sequence[RIVAL] >= lastGranted); lastGranted = stored.sequence[RIVAL]
   :: else
+  fi
+}
+
+/* An edit may also remove or append another line. Two lines that it appends get the same sequence. */
+inline editOtherLine() {
+  if
+  :: isEdit && stored.sequence[RIVAL] != 0 -> remove(RIVAL)
+  :: isEdit && stored.sequence[RIVAL] == 0 -> append(RIVAL)
+  :: true
   fi
 }
 
@@ -129,12 +159,16 @@ inline execute() {
   if
   :: applied ->
        stored.heartbeat = (verb == leave -> 0 : writes + 1);
+       editOtherLine();
 #ifdef JOIN_KEEPS_VERSION
        commit(verb != join)
 #elif defined(RENEW_KEEPS_VERSION)
        commit(verb != renew)
 #else
        commit(true)
+#endif
+#ifdef EDIT_APPLIES_PARTLY
+  :: !applied && isEdit && writes < WRITES -> editOtherLine(); commit(true); applied = true
 #endif
   :: else
   fi
@@ -185,6 +219,9 @@ inline receiveAnswer() {
 #ifdef LEASE_FROM_REPEATED_JOIN
   :: knownSequence != 0 && verb == join -> confirmHeartbeat()
 #endif
+#ifdef LEASE_FROM_REFUSED_EDIT
+  :: knownSequence != 0 && verb == renew && matches -> confirmHeartbeat()
+#endif
 #ifdef LEASE_FROM_READ
   :: knownSequence != 0 && verb == read && isYoung -> setLease(LEASE)
 #endif
@@ -198,10 +235,12 @@ inline send(newVerb, newSequence, newExpected) {
   expected = newExpected;
   if
   :: execute(); receiveAnswer()
+  /* The condition of another line is not met, so the whole edit has no effect. */
+  :: isEdit -> receiveAnswer()
   /* The answer is lost, the request is lost, or the request is late. */
   :: verb != read -> hasUnconfirmedWrite = true; execute()
   :: verb != read -> hasUnconfirmedWrite = true
-  :: verb != read && nfull(late) -> hasUnconfirmedWrite = true; late!verb, sequence, expected
+  :: verb != read && writes < WRITES && nfull(late) -> hasUnconfirmedWrite = true; late!verb, sequence, expected
   fi;
   forgetRequest()
 }
@@ -257,6 +296,16 @@ proctype Rival() {
        if :: observedLeft == 0 -> remove(OWNER) :: else fi;
        if :: stored.sequence[RIVAL] == 0 -> append(RIVAL) :: else fi;
        commit(true) }
+  /* The edit that drops an expired line arrives at any later time, and may include a join. */
+  :: atomic { writes < WRITES && dropMatches ->
+       remove(OWNER);
+       if :: stored.sequence[RIVAL] == 0 -> append(RIVAL) :: true fi;
+#ifdef DROP_KEEPS_VERSION
+       commit(false)
+#else
+       commit(true)
+#endif
+     }
   od
 }
 
@@ -265,6 +314,11 @@ proctype Time() {
   do
   :: atomic {
        countDown(observedLeft);
+       /* As the worst case, the rival sends a drop as soon as the line has expired. */
+       if
+       :: observedLeft == 0 -> dropSequence = seen.sequence[OWNER]; dropHeartbeat = seen.heartbeat
+       :: else
+       fi;
        countDown(wallLeft);
        if
        :: countDown(monotonicLeft)

@@ -14,6 +14,14 @@ export function countRequiredDepartures(maxHolders: number, ahead: readonly { re
 }
 
 /**
+ * Estimates how many changes it takes until so many claims have left. The holders of a semaphore often leave together,
+ * from one to all of them in a write. The estimate is the geometric mean of these two extremes.
+ */
+export function estimateRequiredChanges(maxHolders: number, departures: number): number {
+  return maxHolders === Infinity ? departures : Math.ceil(departures / Math.floor(Math.sqrt(maxHolders)));
+}
+
+/**
  * Filters the store's notifications, so that a waiting claim wakes up only when it may have been granted the key.
  *
  * If every change woke all _n_ waiters, each hand-off and each heartbeat would cost _n_ reads. A change usually removes
@@ -48,9 +56,9 @@ export class WakeupFilter {
     this.pause();
   }
 
-  /** Resumes notifications. `departures` is the number of claims that must leave before this claim is granted. */
-  onAttemptRefused(departures: number): void {
-    this.wakeupThreshold = this.changeCountAtAttempt + departures;
+  /** Resumes notifications. `changes` is the result of `estimateRequiredChanges`. */
+  onAttemptRefused(changes: number): void {
+    this.wakeupThreshold = this.changeCountAtAttempt + changes;
     if (this.changeCount > this.changeCountAtAttempt) this.notifyOrSchedule();
   }
 

@@ -85,6 +85,10 @@ describe('model', () => {
     ['queue-edits.pml', 'GRANT_OF_ANOTHER_SEQUENCE'],
     ['queue-edits.pml', 'LEASE_FROM_READ'],
     ['queue-edits.pml', 'MONOTONIC_CLOCK_ONLY'],
+    ['queue-edits.pml', 'DROP_WITHOUT_HEARTBEAT'],
+    ['queue-edits.pml', 'DROP_KEEPS_VERSION'],
+    ['queue-edits.pml', 'EDIT_APPLIES_PARTLY'],
+    ['queue-edits.pml', 'LEASE_FROM_REFUSED_EDIT'],
   ])('%s fails with the mistake %s', (model, ...defined) => {
     expect(check(model, defined, '-O0').errors).toBe(1);
   });

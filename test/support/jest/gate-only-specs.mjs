@@ -8,6 +8,7 @@ export const GATE_ONLY_CPU_SPECS = [
   'unit/backends/cas/edits.spec.ts',
   'unit/backends/cas/request-scheduler.spec.ts',
   'unit/backends/cas/reservations.spec.ts',
+  'unit/backends/cas/semaphores.spec.ts',
   'unit/features/dashboard/evidence.spec.ts',
 ];
 

@@ -1,77 +1,10 @@
 import { describe, expect, it } from '@jest/globals';
-import { type BackendClaim, CasBackend, type CasStore, MemoryStore } from '../../../../lib/backends/index.js';
-import { LockManager } from '../../../../lib/core/index.js';
-import { trackPromise } from '../../../support/backends/test-cluster.js';
-import { withEdits } from '../../../support/backends/with-edits.js';
-import { createRepeatableRandom } from '../../../support/time/repeatable-random.js';
-import { VirtualClock } from '../../../support/time/virtual-clock.js';
+import type { BackendClaim, CasStore } from '../../../../lib/backends/index.js';
+import type { VirtualClock } from '../../../support/time/virtual-clock.js';
+import { ETCD, type Features, MYSQL, POSTGRES, ROUND_TRIP_MS, World } from './world.js';
 
-const ROUND_TRIP_MS = 2;
 const HOLD_MS = 5;
 const enqueue = { enqueue: true };
-
-/** The optional methods of a store. */
-const POSTGRES = ['edit', 'watch'] as const;
-const MYSQL = ['edit'] as const;
-const ETCD = ['watch'] as const;
-type Features = readonly ('edit' | 'watch')[];
-
-/** Processes that are a round trip away from one store. */
-class World {
-  readonly clock = new VirtualClock();
-  readonly requests: string[] = [];
-  readonly store = withEdits(new MemoryStore(() => this.clock.now()));
-  private readonly random = createRepeatableRandom();
-
-  constructor(private readonly features: Features) {}
-
-  connect(): CasStore {
-    const { store, features } = this;
-    const send = async <T>(name: string, execute: () => Promise<T>): Promise<T> => {
-      this.requests.push(name);
-      await this.sleep(ROUND_TRIP_MS * this.random.fraction());
-      const response = await execute();
-      await this.sleep(ROUND_TRIP_MS / 2);
-      return response;
-    };
-    const remote: CasStore = {
-      name: 'remote',
-      read: (key) => send('read', () => store.read(key)),
-      write: (...call) => send('write', () => store.write(...call)),
-    };
-    if (features.includes('edit')) remote.edit = (edit) => send('edit', () => store.edit(edit));
-    if (features.includes('watch')) {
-      const notify = (onChange: (head?: Uint8Array) => void, head?: Uint8Array): void =>
-        void this.sleep(ROUND_TRIP_MS / 2).then(() => onChange(features.includes('edit') ? head : undefined));
-      remote.watch = (key, onChange) => store.watch(key, (head) => notify(onChange, head));
-    }
-    return remote;
-  }
-
-  createBackend(store = this.connect()): CasBackend {
-    return new CasBackend({ store }, { clock: this.clock, random: this.random });
-  }
-
-  createManager(store?: CasStore): LockManager {
-    const options = { backend: this.createBackend(store), maxLocalHandOffs: 0, waitMs: 60_000 };
-    return new LockManager(options, { clock: this.clock, random: this.random });
-  }
-
-  createClaim(id: string, store?: CasStore, leaseMs = 9_000): BackendClaim {
-    return this.createBackend(store).claim({ key: 'k', id, maxHolders: 1, leaseMs });
-  }
-
-  sleep(ms: number): Promise<void> {
-    return new Promise((resolve) => void this.clock.setTimeout(resolve, ms));
-  }
-
-  /** Lets time pass until the call has ended. */
-  async finish<T>(call: T | Promise<T>): Promise<T> {
-    const tracked = trackPromise(Promise.resolve(call));
-    for (let ms = 0; tracked.state === 'pending' && ms < 60_000; ms += 1) await this.clock.advance(1);
-    return call;
-  }
-}
 
 describe('a busy key', () => {
   it('costs two edits for a lock, and passes to the next process within a round trip and a half', async () => {
