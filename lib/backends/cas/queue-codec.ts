@@ -147,6 +147,9 @@ function encodeVersion(version: Version): string {
   return version === PENDING_VERSION ? VERSION_PLACEHOLDER : String(version);
 }
 
+/** How many bytes of a queue are enough for `decodeFirstClaim`. */
+export const HEAD_LENGTH = 128;
+
 /** The claim at the front of a queue, which always holds the key. */
 export type FirstClaim = Pick<ClaimEntry, 'id' | 'sequence' | 'needsRenumbering'>;
 

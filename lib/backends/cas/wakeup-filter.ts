@@ -1,4 +1,6 @@
 import type { TimerHandle, Clock } from '../../utils/clock.js';
+import type { Version } from './cas-store.interface.js';
+import type { FirstClaim } from './queue-codec.js';
 
 /** How long a notification may be delayed for each claim that still has to leave the queue, in milliseconds. */
 const WAKEUP_DELAY_PER_DEPARTURE_MS = 100;
@@ -11,6 +13,11 @@ export function countRequiredDepartures(maxHolders: number, ahead: readonly { re
   const sharedCount = ahead.filter((claim) => claim.maxHolders === Infinity).length;
   const limitedCount = ahead.length - sharedCount;
   return Math.max(1, maxHolders === Infinity ? limitedCount : sharedCount + Math.max(0, limitedCount + 1 - maxHolders));
+}
+
+/** Returns how many of the claims with these sequences may still be in a queue that now begins with `first`. */
+export function countStillAhead(sequencesAhead: readonly Version[], first: FirstClaim): number {
+  return sequencesAhead.filter((sequence) => sequence >= first.sequence).length;
 }
 
 /**

@@ -6,6 +6,7 @@ export const GATE_ONLY_CPU_SPECS = [
   'e2e/documentation/failures.spec.ts',
   'e2e/entry-points/entry-points.spec.ts',
   'unit/backends/cas/edits.spec.ts',
+  'unit/backends/cas/polling.spec.ts',
   'unit/backends/cas/request-scheduler.spec.ts',
   'unit/backends/cas/reservations.spec.ts',
   'unit/backends/cas/semaphores.spec.ts',

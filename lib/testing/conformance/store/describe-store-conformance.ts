@@ -5,6 +5,7 @@ import { registerCases, resolveRunner } from '../register-cases.js';
 import { RUNNER_RULES, type RunnerOptions } from '../test-runner.js';
 import { batchesCases } from './batches.cases.js';
 import { editsCases } from './edits.cases.js';
+import { headsCases } from './heads.cases.js';
 import { listingCases } from './listing.cases.js';
 import type { StoreCase } from './store-case.js';
 import type { StoreFixture } from './store-fixture.interface.js';
@@ -22,6 +23,7 @@ const GROUPS: readonly CaseGroup[] = [
   { name: 'read and write', cases: valuesCases },
   { name: 'batches', cases: batchesCases },
   { name: 'list, if the store has it', cases: listingCases, requires: 'list' },
+  { name: 'readHeads, if the store has it', cases: headsCases, requires: 'readHeads' },
   { name: 'watch, if the store has it', cases: watchingCases, requires: 'watch' },
   { name: 'edit, if the store has it', cases: editsCases, requires: 'edit' },
 ];

@@ -123,6 +123,16 @@ it('batches reads, and gives each its own value', async () => {
   expect([batches, requests]).toEqual([[['a', 'b']], ['c']]);
 });
 
+it('batches the reads of heads, apart from those of values', async () => {
+  const batches: (readonly string[])[] = [];
+  const readHeads: CasStore['readHeads'] = async (keys) => (batches.push(keys), new Map([['a', VALUE]]));
+  const { clock, scheduler, requests } = setUp(10, { batches: true, readHeads });
+  const reads = Promise.all([scheduler.readHead('a'), scheduler.read('b', 'normal'), scheduler.readHead('c')]);
+  await clock.advance(10);
+  expect(await reads).toEqual([VALUE, null, undefined]);
+  expect([batches, requests]).toEqual([[['a', 'c']], ['b']]);
+});
+
 it('sends a batch at the end of the turn, unless a renewal is waiting', async () => {
   const { clock, write, requests } = setUp(10, { batches: true });
   for (const key of ['a', 'b']) {

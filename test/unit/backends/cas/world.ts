@@ -1,7 +1,7 @@
 import { type BackendClaim, CasBackend, type CasStore, MemoryStore } from '../../../../lib/backends/index.js';
 import { LockManager, type LockManagerOptions } from '../../../../lib/core/index.js';
 import { trackPromise } from '../../../support/backends/test-cluster.js';
-import { withEdits } from '../../../support/backends/with-edits.js';
+import { readHeads, withEdits } from '../../../support/backends/with-edits.js';
 import { createRepeatableRandom } from '../../../support/time/repeatable-random.js';
 import { VirtualClock } from '../../../support/time/virtual-clock.js';
 
@@ -9,14 +9,16 @@ export const ROUND_TRIP_MS = 2;
 
 /** The optional methods of a store. */
 export const POSTGRES = ['edit', 'watch'] as const;
-export const MYSQL = ['edit'] as const;
+export const MYSQL = ['edit', 'readHeads'] as const;
+export const MONGODB = ['edit', 'readHeads', 'watch'] as const;
 export const ETCD = ['watch'] as const;
-export type Features = readonly ('edit' | 'watch')[];
+export type Features = readonly ('edit' | 'readHeads' | 'watch')[];
 
 /** Processes that are a round trip away from one store. */
 export class World {
   readonly clock = new VirtualClock();
   readonly requests: string[] = [];
+  readonly watchers = new Set<unknown>();
   readonly store = withEdits(new MemoryStore(() => this.clock.now()));
   readonly random = createRepeatableRandom();
 
@@ -37,10 +39,18 @@ export class World {
       write: (...call) => send('write', () => store.write(...call)),
     };
     if (features.includes('edit')) remote.edit = (edit) => send('edit', () => store.edit(edit));
+    if (features.includes('readHeads')) remote.readHeads = (keys) => send('readHeads', () => readHeads(store, keys));
     if (features.includes('watch')) {
       const notify = (onChange: (head?: Uint8Array) => void, head?: Uint8Array): void =>
         void this.sleep(roundTripMs / 2).then(() => onChange(features.includes('edit') ? head : undefined));
-      remote.watch = (key, onChange) => store.watch(key, (head) => notify(onChange, head));
+      remote.watch = (key, onChange) => {
+        const unwatch = store.watch(key, (head) => notify(onChange, head));
+        this.watchers.add(onChange);
+        return () => {
+          this.watchers.delete(onChange);
+          unwatch();
+        };
+      };
     }
     return remote;
   }
@@ -56,6 +66,15 @@ export class World {
 
   createClaim(id: string, store?: CasStore, leaseMs = 9_000): BackendClaim {
     return this.createBackend(store).claim({ key: 'k', id, maxHolders: 1, leaseMs });
+  }
+
+  /** Lets time pass, and returns how many requests of each kind were sent in that time. */
+  async countRequests(ms: number): Promise<Record<string, number>> {
+    const from = this.requests.length;
+    await this.clock.advance(ms);
+    const counts: Record<string, number> = {};
+    for (const name of this.requests.slice(from)) counts[name] = (counts[name] ?? 0) + 1;
+    return counts;
   }
 
   sleep(ms: number): Promise<void> {
