@@ -8,6 +8,7 @@ import { type RunSettings } from './rounds.js';
 import { otherBackends } from './scenarios/backends.js';
 import { busyKeyOnDatabases } from './scenarios/busy-key-on-databases.js';
 import { busyKey } from './scenarios/busy-key.js';
+import { busySemaphore } from './scenarios/busy-semaphore.js';
 import { freeKeys } from './scenarios/free-keys.js';
 import { heldLocks } from './scenarios/held-locks.js';
 import { httpOnDatabases } from './scenarios/http-on-databases.js';
@@ -24,6 +25,7 @@ const scenarios: readonly Scenario[] = [
   busyKey,
   transfers,
   ...busyKeyOnDatabases,
+  busySemaphore,
   slowCommits,
   heldLocks,
   otherBackends,

@@ -1,5 +1,5 @@
 import { Redis } from 'ioredis';
-import { type Acquire, LEASE_MS, type Open, WAIT_TIMEOUT_MS, POLL_MS, toRun } from './contender.js';
+import { type Acquire, LEASE_MS, type Open, WAIT_TIMEOUT_MS, POLL_MS, type Run, toRun } from './contender.js';
 import { loadPeer } from './load-peer.js';
 
 // Each package is set for speed: it polls often, leaves out its own statistics, and if it has many callers, ioredis
@@ -75,6 +75,19 @@ export const peers = {
 /** Returns a function that acquires a lock and keeps it. */
 export function holdSemaphores(url: string): (key: string) => Promise<unknown> {
   return semaphores(connect(url, 1));
+}
+
+/** Connects redis-semaphore for keys with `limit` permits. A caller that waits asks again every `pollMs`. */
+export function openRedisSemaphore(url: string, limit: number, pollMs: number): Run {
+  const { Semaphore } = loadPeer<{
+    Semaphore: new (client: Redis, key: string, limit: number, options: object) => Mutex;
+  }>('redis-semaphore');
+  const client = connect(url, limit);
+  return toRun(async (key) => {
+    const semaphore = new Semaphore(client, key, limit, { acquireTimeout: WAIT_TIMEOUT_MS, retryInterval: pollMs });
+    await semaphore.acquire();
+    return () => semaphore.release();
+  });
 }
 
 function semaphores(client: Redis): Acquire {

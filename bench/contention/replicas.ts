@@ -21,6 +21,15 @@ export interface Request {
   readonly options: ReplicasOptions;
 }
 
+/** Starts a proxy that delays what the server sends, and returns it with the URL that leads through it. */
+export async function startProxy(serverUrl: string, delayMs: number) {
+  const url = new URL(serverUrl);
+  const proxy = await TcpProxy.start(Number(url.port));
+  proxy.toClient.delay(delayMs);
+  url.port = String(proxy.port);
+  return { proxy, url: url.href };
+}
+
 /** The process with the replicas of one contender, and the proxy between them and their server. */
 export class Replicas {
   private readonly process = new Subprocess<Request>(join(import.meta.dirname, 'replicas.process.ts'));
@@ -31,11 +40,8 @@ export class Replicas {
   ) {}
 
   static async start(options: ReplicasOptions): Promise<Replicas> {
-    const url = new URL(options.url);
-    const proxy = await TcpProxy.start(Number(url.port));
-    proxy.toClient.delay(DELAY_MS);
-    url.port = String(proxy.port);
-    return new Replicas(proxy, { ...options, url: url.href });
+    const { proxy, url } = await startProxy(options.url, DELAY_MS);
+    return new Replicas(proxy, { ...options, url });
   }
 
   /** Returns the figures of one round. The first round connects the replicas. @throws if two sections overlap. */

@@ -27,9 +27,9 @@ export const busyKeyOnDatabases = [
   ),
   createScenario(
     { name: 'many-replicas', title: 'A busy key with many replicas' },
-    ['Redis', 'PostgreSQL', 'MariaDB'],
+    ['Redis', 'PostgreSQL', 'MariaDB', 'MongoDB'],
     [8, 32, 128].map((count) => ({ count, inBursts: false })),
-    'MongoDB is left out, because 128 replicas of nestjs-locked can overload it on two cores, so that calls fail.',
+    'The contenders are those of the previous section.',
   ),
   createScenario(
     { name: 'busy-service', title: 'A busy key on ZooKeeper and etcd' },
