@@ -237,6 +237,31 @@ describe('a job with @OnOneInstance', () => {
     expect(shop.runs).toEqual(['24 05:59:04']);
   });
 
+  it('reports a replaced tick, although its write gets no response until newer outcomes have displaced it', async () => {
+    const memory = new MemoryBackend({ expires: true });
+    shop = new Shop(memory);
+    const job = shop.job({}, '*/2 * * * * *');
+    await shop.start(job);
+    const { network } = shop.replicas[0]!;
+    const write = memory.records.write.bind(memory.records);
+    const spy = jest.spyOn(memory.records, 'write').mockImplementation(async (name, next, version) => {
+      const result = await write(name, next, version);
+      if (!next?.value.includes('skipped')) return result;
+      spy.mockRestore();
+      network.fault = () => 'not sent';
+      throw new Error('connection reset');
+    });
+    network.fault = (call) => (call === 'attempt' ? 'reply lost' : 'none');
+    await passUntil('24 05:59:04');
+    network.fault = () => 'none';
+    await pass(1.5 * SECOND);
+    await shop.start(job);
+    await passUntil('24 05:59:21');
+    network.fault = () => 'none';
+    await pass(5 * SECOND);
+    expect(shop.outcomes.filter((each) => each.startsWith('24 05:59:02'))).toEqual(['24 05:59:02 skipped']);
+  });
+
   it('runs all ticks on a backend that grants each lock only after the next tick', async () => {
     await shop.start(shop.job({}, '*/2 * * * * *'));
     shop.replicas[0]!.network.fault = () => new Promise((resolve) => setTimeout(resolve, 3 * SECOND));

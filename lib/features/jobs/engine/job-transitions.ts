@@ -223,7 +223,7 @@ export function clearSchedule(record: JobRecord): Transition | undefined {
 }
 
 /**
- * Records the outcome of a run whose method was called. It replaces an earlier outcome of that run, such as 'crashed'.
+ * Records the outcome of a run that has got its lock. It replaces an earlier outcome of that run, such as 'crashed'.
  * The writer has already reported the outcome.
  *
  * @param errorText The description of the error, if the run has failed.

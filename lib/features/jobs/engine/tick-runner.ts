@@ -8,7 +8,7 @@ import { isLockError } from '../../../errors/lock.error.js';
 import { retry } from '../../../utils/retry.js';
 import { sleep } from '../../../utils/sleep.js';
 import { describeError } from '../records/describe-error.js';
-import { GRACE_PERIOD_MS, type OutcomeEntry, type RunEntry } from '../records/job-record.js';
+import { GRACE_PERIOD_MS, type RunEntry } from '../records/job-record.js';
 import { POLL_INTERVAL_MS } from './crash-detector.js';
 import type { JobDefinition } from './job-definition.interface.js';
 import type { JobReporter } from './job-reporter.js';
@@ -25,9 +25,6 @@ const KEY_RETENTION_MS = 2 * GRACE_PERIOD_MS;
  * needs one more poll to declare a crash. So the reads cover more than one poll, and are less than one poll apart.
  */
 const RECHECK_DELAY_MS = 0.8 * POLL_INTERVAL_MS;
-
-/** Why the method of a run was not called. */
-type Cancellation = Pick<OutcomeEntry, 'outcome' | 'isReplaced'>;
 
 /** A run that this replica has won. */
 export interface WonRun {
@@ -64,15 +61,23 @@ export class TickRunner {
     const heartbeat = new AbortController();
     const heartbeats = runtime.runDetached(() => sendHeartbeats(runtime, entry, heartbeat.signal));
     const cancelAs =
-      (cancellation: Cancellation): Decision =>
+      (outcome: TickOutcome): Decision =>
       (record) =>
-        cancelRun(record, { ...entry, ...cancellation });
-    let recordOutcome = cancelAs({ outcome: 'missed' });
+        cancelRun(record, { ...entry, outcome });
+    let recordOutcome = cancelAs('missed');
     try {
       await this.runUnderLock(
         run,
-        (cancellation) => (recordOutcome = cancelAs(cancellation)),
+        (outcome) => (recordOutcome = cancelAs(outcome)),
         async (lock) => {
+          if (this.isReplaced(run.window)) {
+            // After its window, the run counts as missed.
+            if (runtime.clock.wall() >= run.window.closesAt) return;
+            // Report the skip at once. If its write gets no response, the record may soon no longer show it.
+            const skip = { ...entry, outcome: 'skipped', isReplaced: true } as const;
+            recordOutcome = (record) => finishRun(record, skip);
+            return this.reporter.reportOutcome(skip);
+          }
           const startedAt = runtime.clock.now();
           const finish = (outcome: TickOutcome, error?: unknown, errorText?: string): void => {
             const result = { ...entry, outcome, ranMs: Math.round(runtime.clock.now() - startedAt) };
@@ -105,11 +110,11 @@ export class TickRunner {
   /**
    * Calls `body` under the lock of the run, and retries after backend errors while the window of the run is open.
    *
-   * @param onCanceled Called instead of `body` if the key is taken, or if a later tick replaces this one.
+   * @param onRefused Called instead of `body` if the key is taken.
    */
   private async runUnderLock(
     run: WonRun,
-    onCanceled: (cancellation: Cancellation) => void,
+    onRefused: (outcome: TickOutcome) => void,
     body: (lock: Lock) => Promise<void>,
   ): Promise<void> {
     const { locks, runtime, definition } = this;
@@ -140,9 +145,7 @@ export class TickRunner {
       } as const;
       return locks[INTERNALS].run(key, options, async (lock) => {
         isGranted = true;
-        if (this.isReplaced(window))
-          onCanceled(isLate() ? { outcome: 'missed' } : { outcome: 'skipped', isReplaced: true });
-        else if (!isLate() || (await this.confirmRun(entry))) await body(lock);
+        if (!isLate() || (await this.confirmRun(entry))) await body(lock);
       });
     };
     try {
@@ -156,7 +159,7 @@ export class TickRunner {
       if (isGranted || !isLockError(error)) throw error;
       // All ticks of a `@Timeout` have the same key, which an earlier run may hold. Any other key is taken only if the
       // record has gone back in time.
-      if (error.code === 'LOCK_NOT_ACQUIRED') onCanceled({ outcome: this.isTimeout ? 'skipped' : 'unknown' });
+      if (error.code === 'LOCK_NOT_ACQUIRED') onRefused(this.isTimeout ? 'skipped' : 'unknown');
       else if (error.code !== 'LOCK_BACKEND') throw error;
     }
   }
