@@ -57,7 +57,7 @@ export interface LockBackend {
 
   /**
    * Whether only the server decides a renewal, however late it is: `renew` prolongs each claim that still holds its key
-   * there, and never returns `'lost'` for such a claim. The core then goes on renewing after a lease has expired in
+   * there, and never returns `'lost'` for such a claim. The core then keeps renewing after a lease has expired in
    * this process, so that the key stays with a body that is still running. Default: false.
    */
   readonly acceptsLateRenewals?: boolean;
