@@ -26,7 +26,9 @@ class Bank {
   }
 
   async paySlowly(money) {
-    await once(LockService.current().signal, 'abort');
+    const lost = once(LockService.current().signal, 'abort');
+    await locks.forceRelease('wallet', (await locks.inspect('wallet')).holders[0]);
+    await lost;
     return money;
   }
 
@@ -53,7 +55,7 @@ class Bank {
 Reflect.defineMetadata('design:returntype', Observable, Bank.prototype, 'payInParts');
 decorate(Bank, 'pay', GrpcMethod(), Locked('wallet', { waitMs: 0 }));
 decorate(Bank, 'payInParts', GrpcMethod(), Locked('wallet', { waitMs: 0 }));
-decorate(Bank, 'paySlowly', GrpcMethod(), Locked('wallet', { maxHoldMs: 1 }));
+decorate(Bank, 'paySlowly', GrpcMethod(), Locked('wallet'));
 decorate(Bank, 'payLater', GrpcMethod(), UseInterceptors(LockInterceptor('wallet')));
 decorate(Bank, 'deposit', GrpcStreamMethod());
 decorate(Bank, 'book', Locked('wallet'));
