@@ -1,7 +1,8 @@
 import { EventEmitter, once } from 'node:events';
 import { afterEach, describe, expect, it, jest } from '@jest/globals';
 import { Controller, Get, Injectable, Module, type Type, UseInterceptors } from '@nestjs/common';
-import { LazyModuleLoader } from '@nestjs/core';
+import { PROPERTY_DEPS_METADATA } from '@nestjs/common/constants.js';
+import { LazyModuleLoader, ModulesContainer } from '@nestjs/core';
 import { Cron, ScheduleModule, SchedulerRegistry, Timeout } from '@nestjs/schedule';
 import { Test, type TestingModule } from '@nestjs/testing';
 import {
@@ -132,6 +133,24 @@ describe.each<[string, () => object]>([
     await module.close();
     expect(log.errors).toEqual([]);
   });
+});
+
+it.each<[string, (token: Type) => object]>([
+  ['empty objects', () => ({})],
+  ['deep mocks', createDeepMock],
+  ['stubs of their classes', (token) => (token === ModulesContainer ? Object.create(token.prototype) : {})],
+])('each decorator works in a class whose injected properties are %s', async (_name, createMock) => {
+  const create = <Unit extends object>(type: Type<Unit>): Unit => {
+    const unit = new type();
+    for (const property of Reflect.getMetadata(PROPERTY_DEPS_METADATA, type))
+      Reflect.set(unit, property.key, createMock(property.type));
+    return unit;
+  };
+  const reports = create(Reports);
+  reports.section.open();
+  await reports.send();
+  create(Relay).onLeadershipAcquired();
+  expect([reports.section.entryCount, await create(Orders).pay()]).toEqual([1, 'paid']);
 });
 
 describe('useMocker', () => {

@@ -32,8 +32,10 @@ export function watchInstances(prototype: object): void {
   if (MODULES in prototype) return;
   Object.defineProperty(prototype, MODULES, {
     configurable: true,
-    set(this: object, modules: ModulesContainer) {
+    set(this: object, modules: ModulesContainer | undefined) {
       Object.defineProperty(this, MODULES, { value: modules, configurable: true, writable: true });
+      // Test tools such as Suites inject a mock, which belongs to no application.
+      if (typeof modules?.applicationId !== 'string') return;
       for (const { prepare } of walkPrototypeChain(this).flatMap(getJobDeclarations)) prepare?.(this, modules);
       checkClass(this.constructor, modules);
     },
