@@ -7,6 +7,8 @@ const CONTROL_CHARACTERS = /[\p{Control}\p{Line_Separator}\p{Paragraph_Separator
 /** A longer string without white space is no word, but a key, a URL or JSON, whose start is worth showing. */
 const MAX_WORD_LENGTH = 30;
 
+const MAX_QUOTE_LENGTH = 120;
+
 /** Works like `JSON.stringify`, and escapes all characters with which a client could forge a line of the log. */
 export function stringifyForLog(value: unknown): string {
   const escape = (character: string): string => `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`;
@@ -26,8 +28,9 @@ export function truncate(text: string, maxLength: number): string {
 
 /** Formats a key for a message: in quotes, on one line, and truncated if it is long. */
 export function quote(key: string): string {
-  const quoted = stringifyForLog(key);
-  return quoted.length > 120 ? `${truncate(quoted, 118)}"` : quoted;
+  // An invalid key may be as long as a client likes, so only its start is escaped.
+  const quoted = stringifyForLog(key.slice(0, MAX_QUOTE_LENGTH));
+  return quoted.length > MAX_QUOTE_LENGTH ? `${truncate(quoted, MAX_QUOTE_LENGTH - 2)}"` : quoted;
 }
 
 /** Formats a duration for a message, in milliseconds, seconds, minutes or hours. */

@@ -8,6 +8,7 @@ import { quote } from '../errors/messages.js';
 import { DEFAULT_MODULE_NAME } from '../lock.constants.js';
 import { MODULE_NAME_RULE, type OptionRules, validateOptions } from '../utils/validate-options.js';
 import type { ClientConnection } from './client-connection.js';
+import { containsText } from './contains-text.js';
 import type { LockedOptions, LockSignal, OnBusy } from './locked-options.interface.js';
 import type { LockedCall } from './run-unless-busy.js';
 
@@ -50,11 +51,6 @@ const KEY_MISTAKES = [
     keyPattern: /\[object \w+\]/i,
     inputPattern: /\[object \w+\]/i,
     problem: 'an object or a promise. Use its ID, as in (order) => `order:${order.id}`, and await a promise first.',
-  },
-  {
-    keyPattern: /\$\{.+\}/,
-    inputPattern: /\$\{/,
-    problem: 'a string in plain quotes, so all calls would share one lock. Use backticks in the key function.',
   },
 ] as const;
 
@@ -173,8 +169,8 @@ export function normalizeFixedKeys(fixedKeys: unknown): readonly string[] {
  *
  * A key that has only `undefined` after its prefix, such as `order:undefined`, is rejected, because all calls without
  * an id would share one lock. A key that also has another value, such as `list:7:undefined`, is accepted, because the
- * missing value may be an optional filter. A key that contains the text of an object, such as `[object Object]`, or
- * a placeholder is also rejected. The exception to these rules is a call whose `input` contains the text in question.
+ * missing value may be an optional filter. A key that contains the text of an object, such as `[object Object]`, is
+ * also rejected. The exception to these rules is a call whose `input` contains the text in question.
  *
  * @throws LockConfigError if a key is invalid.
  */
@@ -186,11 +182,4 @@ export function normalizeComputedKeys(computedKeys: unknown, input: readonly unk
     throw new LockConfigError(`key ${quote(suspectKey)} was made of ${problem}`, suspectKey);
   }
   return keys;
-}
-
-/** Returns whether a string in the value matches the pattern. */
-function containsText(value: unknown, pattern: RegExp, depth = 3): boolean {
-  if (typeof value === 'string') return pattern.test(value);
-  if (typeof value !== 'object' || value === null || depth === 0) return false;
-  return Object.values(value).some((item) => containsText(item, pattern, depth - 1));
 }

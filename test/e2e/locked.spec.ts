@@ -160,14 +160,13 @@ describe('a key function', () => {
     expect(await service.refund('order', { id: '[object Object]' }, ':')).toEqual(['order:[object Object]']);
   });
 
-  it('rejects a call whose key has a placeholder, unless the caller has sent one', async () => {
-    class Wallets {
-      @Locked((id: string) => ['wallet:${id}', id])
-      async deposit(_id: string): Promise<void> {}
+  it('may make a key with a placeholder, wherever the caller has sent it', async () => {
+    class Stock {
+      @Locked((order: { items: { sku: string }[] }) => order.items.map(({ sku }) => `stock:${sku}`))
+      async take(_order: { items: { sku: string }[] }): Promise<void> {}
     }
-    const wallets = (await startApp({ imports: [LockModule.forRoot()], providers: [Wallets] })).get(Wallets);
-    await expect(wallets.deposit('7')).rejects.toThrow('Use backticks');
-    await expect(wallets.deposit('${name}')).resolves.toBeUndefined();
+    const stock = (await startApp({ imports: [LockModule.forRoot()], providers: [Stock] })).get(Stock);
+    await expect(stock.take({ items: [{ sku: '${name}' }] })).resolves.toBeUndefined();
   });
 
   it('may make keys that contain the text, if they have another value', async () => {
