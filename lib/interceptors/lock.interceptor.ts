@@ -22,6 +22,7 @@ import { isStream } from '../invocation/wrap-stream.js';
 import { FUNCTION_RULE, hasMethod, type OptionRules, validateOptions } from '../utils/validate-options.js';
 import type { LockInterceptorOptions } from './lock-interceptor-options.interface.js';
 import { describeGrpcStreamProblem } from './lock-interceptor.util.js';
+import { getOriginalContext, recordOriginalContexts } from './original-context.js';
 import { callHandlerInScope, detachFromOtherRequest, dispatch } from './track-handler.js';
 
 const OPTION_RULES: OptionRules<LockInterceptorOptions> = { ...LOCKED_OPTION_RULES, when: FUNCTION_RULE };
@@ -40,7 +41,8 @@ const OPTION_RULES: OptionRules<LockInterceptorOptions> = { ...LOCKED_OPTION_RUL
  * The key function runs before the pipes, so it must parse a value from the path, the query or the body itself. As
  * strings, `7` and `07` get different locks.
  *
- * If the key can be computed from the arguments of the handler, `@Locked` is simpler.
+ * If the key can be computed from the arguments of the handler, `@Locked` is simpler. Also use `@Locked` where Nest
+ * calls no interceptors, as on services, queue processors and listeners. The startup warns about an interceptor there.
  *
  * The lock is held until the handler's promise, Observable or streamed response has finished. If an inner interceptor
  * emits a promise, the lock is held until that promise has settled, and its result is passed on. If a client of HTTP
@@ -70,6 +72,10 @@ export function LockInterceptor(
   if (configError !== undefined) throw configError;
 
   class KeyedLockInterceptor implements NestInterceptor, OnApplicationBootstrap {
+    constructor() {
+      if (this.intercept !== KeyedLockInterceptor.prototype.intercept) recordOriginalContexts(this);
+    }
+
     /**
      * Fails the startup if the lock service is missing. LockExplorer cannot report this error in an application that
      * has no LockModule.
@@ -78,14 +84,21 @@ export function LockInterceptor(
       getLockService(this);
     }
 
-    intercept(context: ExecutionContext, next: CallHandler): Observable<unknown> {
-      const needsLock = when === undefined || evaluateCondition(when, context);
-      const values = needsLock ? runLocked(this, context, next) : defer(() => dispatch(context, next));
+    intercept(keyContext: ExecutionContext, next: CallHandler): Observable<unknown> {
+      const context = getOriginalContext(keyContext, next);
+      const needsLock = when === undefined || validateCondition(when(keyContext), context);
+      const values = needsLock ? runLocked(this, context, next, keyContext) : defer(() => dispatch(context, next));
       return detachFromOtherRequest(context, values);
     }
   }
 
-  function runLocked(interceptor: NestInterceptor, context: ExecutionContext, next: CallHandler): Observable<unknown> {
+  /** @param keyContext The context for the key function. It differs from `context` if a subclass has replaced it. */
+  function runLocked(
+    interceptor: NestInterceptor,
+    context: ExecutionContext,
+    next: CallHandler,
+    keyContext: ExecutionContext,
+  ): Observable<unknown> {
     const name = getHandlerName(context);
     const grpcCall = findGrpcCall(context);
     if (grpcCall && isGrpcStreamHandler(context.getHandler()))
@@ -98,8 +111,8 @@ export function LockInterceptor(
       operation: `${operation} of ${name}`,
       instance: interceptor,
       getLockService,
-      args: [context],
-      ...(grpcCall ? { client: ClientConnection.fromGrpcCall(grpcCall) } : getClientAndInput(context)),
+      args: [keyContext],
+      ...(grpcCall ? { client: ClientConnection.fromGrpcCall(grpcCall) } : getClientAndInput(keyContext)),
     };
     const { client } = invocation;
     const callHandler = (scope: StreamScope, onPlainResult: () => void) =>
@@ -150,8 +163,7 @@ function getHandlerName(context: ExecutionContext): string {
 }
 
 /** @throws LockConfigError if `when` returns no boolean, because a missing result must not turn the lock off. */
-function evaluateCondition(when: (context: ExecutionContext) => unknown, context: ExecutionContext): boolean {
-  const result = when(context);
+function validateCondition(result: unknown, context: ExecutionContext): boolean {
   if (typeof result === 'boolean') return result;
   throw new LockConfigError(
     `LockInterceptor of ${getHandlerName(context)}: when must return true or false, but returned ${formatValue(result)}`,

@@ -25,7 +25,9 @@ import {
   UseInterceptors,
 } from '@nestjs/common';
 import { DiscoveryService, ModulesContainer } from '@nestjs/core';
-import { concatWith, lastValueFrom, map, Observable, of, retry, Subject, timeout, toArray } from 'rxjs';
+import { ExecutionContextHost } from '@nestjs/core/helpers/execution-context-host.js';
+import { GqlExecutionContext } from '@nestjs/graphql';
+import { concatWith, lastValueFrom, map, Observable, of, retry, Subject, takeUntil, timeout, toArray } from 'rxjs';
 import { LockConfigError, LockInterceptor, LockModule, LockService } from 'nestjs-locked';
 import {
   flushEventLoop,
@@ -410,6 +412,46 @@ it('a handler does not begin after its interceptor has given it up', async () =>
   piped();
   await flushEventLoop();
   expect(calls).toBe(0);
+});
+
+describe.each<[string, (context: ExecutionContext, next: CallHandler) => [ExecutionContext, CallHandler]]>([
+  ['a context of GraphQL', (context, next) => [GqlExecutionContext.create(context), next]],
+  ['a context with only the request', (context, next) => [new ExecutionContextHost([context.getArgByIndex(0)]), next]],
+  ['a new context and a new handler', (context, next) => [Object.create(context), { handle: () => next.handle() }]],
+])('a subclass that passes on %s', (_what, convert) => {
+  it('computes the key from it, and holds the lock for an abandoned handler', async () => {
+    const work = new CriticalSection();
+    const timeouts = new Subject<void>();
+    const inner: NestInterceptor = { intercept: (_context, next) => next.handle().pipe(takeUntil(timeouts)) };
+    let passed: ExecutionContext | undefined;
+
+    class WalletLock extends LockInterceptor((context) => (context === passed ? 'wallet' : 'wrong')) {
+      override async intercept(context: ExecutionContext, next: CallHandler): Promise<Observable<unknown>> {
+        const args = await Promise.resolve(convert(context, next));
+        [passed] = args;
+        return super.intercept(...args);
+      }
+    }
+
+    @Controller()
+    class Wallets {
+      @Post()
+      @UseInterceptors(LockInterceptor('outer'), WalletLock, inner)
+      deposit(): Promise<void> {
+        return locks.run('outer', { reentrant: true, waitMs: 0 }, () => work.run());
+      }
+    }
+    const send = await startHttpApp({ imports: [LockModule.forRoot()], controllers: [Wallets] });
+    const locks = send.app.get(LockService);
+    const response = send('/', { method: 'POST' });
+    await Promise.race([response, until(() => work.activeCount === 1)]);
+    timeouts.next();
+    await response;
+    const { holders } = await getQueueCounts(locks, 'wallet');
+    work.open();
+    expect([work.entryCount, holders]).toEqual([1, 1]);
+    await until(async () => (await getQueueCounts(locks, 'wallet')).holders === 0);
+  });
 });
 
 describe('the option when', () => {
