@@ -8,6 +8,7 @@ import { hasLockService } from '../invocation/inject-lock-service.util.js';
 import { type DecoratorUsage, getLockDeclarations, type LockDeclaration } from '../invocation/locked-metadata.util.js';
 import type { LockService } from '../lock.service.js';
 import { detachEventHandlers } from './detach-event-handlers.js';
+import type { DiscoveredClass } from './discovered-class.interface.js';
 import { validateLocks } from './validate-locks.js';
 
 /** The key that is inspected at startup to check whether a backend responds. No caller locks it. */
@@ -33,8 +34,9 @@ export class LockExplorer implements OnModuleInit, OnModuleDestroy {
   }
 
   onModuleInit(): void {
-    const usages = this.explore();
-    validateLocks(this.modules, usages);
+    const classes = this.discover();
+    const usages = classes.flatMap((discovered) => this.scan(discovered));
+    validateLocks(this.modules, classes, usages);
     detachEventHandlers(this.modules);
     for (const listener of this.listeners) listener(usages);
     for (const { name, service } of getLockModules(this.modules))
@@ -46,10 +48,10 @@ export class LockExplorer implements OnModuleInit, OnModuleDestroy {
   }
 
   /**
-   * Returns the lock decorators of all controllers, providers, enhancers and middleware. It omits a lazy module even if
-   * a hook has already loaded it, because Nest calls none of its hooks.
+   * Returns the classes of all controllers, providers, enhancers and middleware. It omits a lazy module even if a hook
+   * has already loaded it, because Nest calls none of its hooks.
    */
-  private explore(): DecoratorUsage[] {
+  private discover(): DiscoveredClass[] {
     const modules = getEagerModules(this.modules);
     const discovered = [...this.discovery.getControllers({}, modules), ...this.discovery.getProviders({}, modules)];
     const wrappers = [
@@ -59,13 +61,19 @@ export class LockExplorer implements OnModuleInit, OnModuleDestroy {
     ];
     return wrappers.flatMap(({ module, wrapper }) => {
       const instances = getStaticInstances(wrapper);
-      const usages =
-        instances.length === 0
-          ? this.scan(module, wrapper.metatype?.prototype ?? null)
-          : instances.flatMap((instance) => this.scan(module, Object.getPrototypeOf(instance), instance));
-      return isTransient(wrapper)
-        ? usages.map((usage) => ({ ...dropUninjectedInstance(usage), isTransient: true }))
-        : usages;
+      return (instances.length === 0 ? [undefined] : instances).flatMap((instance) => {
+        const prototype: object | null = instance
+          ? Object.getPrototypeOf(instance)
+          : (wrapper.metatype?.prototype ?? null);
+        if (prototype === null) return [];
+        return {
+          module,
+          prototype,
+          methods: getDecoratedMethods(prototype),
+          instance,
+          isTransient: isTransient(wrapper),
+        };
+      });
     });
   }
 
@@ -73,15 +81,15 @@ export class LockExplorer implements OnModuleInit, OnModuleDestroy {
    * Returns the lock decorators of a class, followed by those that it inherits. It reads the instance only if the class
    * has a lock decorator, because another provider may be a Proxy that throws outside of a request.
    */
-  private scan(module: string, prototype: object | null, instance?: object): DecoratorUsage[] {
-    if (prototype === null) return [];
+  private scan(discovered: DiscoveredClass): DecoratorUsage[] {
+    const { module, prototype, methods, instance } = discovered;
     const prototypes = walkPrototypeChain(prototype);
     const owners = new Map<LockDeclaration, object>();
     // The declarations of a class include its class decorators, and methods that are overridden or named by a symbol.
     for (const owner of prototypes)
       for (const declaration of getLockDeclarations(owner)) owners.set(declaration, owner);
     // A locked method that a mixin has copied from another class has its declarations only on itself.
-    for (const { name } of getDecoratedMethods(prototype)) {
+    for (const { name } of methods) {
       const owner = findImplementation(prototypes, name);
       const method = getOwnMethod(owner, name);
       if (owner === undefined || method === undefined) continue;
@@ -91,7 +99,8 @@ export class LockExplorer implements OnModuleInit, OnModuleDestroy {
     return [...owners].map(([declaration, owner]) => {
       const implementedIn = findImplementation(instance ? [instance, ...prototypes] : prototypes, declaration.name);
       const overriddenIn = implementedIn === owner ? undefined : implementedIn;
-      return { declaration, module, type: prototype.constructor, instance, overriddenIn };
+      const usage = { declaration, module, type: prototype.constructor, instance, overriddenIn };
+      return discovered.isTransient ? { ...dropUninjectedInstance(usage), isTransient: true } : usage;
     });
   }
 

@@ -13,6 +13,8 @@ import {
 } from '../invocation/inject-lock-service.util.js';
 import { type DecoratorUsage, getLockDeclarations } from '../invocation/locked-metadata.util.js';
 import { isSameProvider } from '../utils/provider-map.js';
+import type { DiscoveredClass } from './discovered-class.interface.js';
+import { findUnusedInterceptors } from './find-unused-interceptors.js';
 import { validateHandlers } from './validate-handlers.js';
 
 const logger = new Logger('LockModule');
@@ -23,11 +25,19 @@ const logger = new Logger('LockModule');
  *
  * @throws LockConfigError that lists everything that would fail at the first call.
  */
-export function validateLocks(modules: ModulesContainer, usages: readonly DecoratorUsage[]): void {
+export function validateLocks(
+  modules: ModulesContainer,
+  classes: readonly DiscoveredClass[],
+  usages: readonly DecoratorUsage[],
+): void {
   const lockModules = getLockModules(modules);
   const validators = new Set(usages.flatMap(({ declaration }) => declaration.validate ?? []));
   const others = [...validators].map((validate) => validate(usages));
-  const warnings = new Set([...usages.flatMap(getOverrideWarnings), ...others.flatMap((each) => each.warnings)]);
+  const warnings = new Set([
+    ...usages.flatMap(getOverrideWarnings),
+    ...classes.flatMap((discovered) => findUnusedInterceptors(modules, discovered)),
+    ...others.flatMap((each) => each.warnings),
+  ]);
   if (warnings.size > 0) logger.warn([...warnings].join('\n'));
   const errors = new Set([
     ...getModuleErrors(lockModules),

@@ -5,6 +5,7 @@
  * | ---------------------------- | ----------------------------------------------- |
  * | `websockets:is_gateway`      | recognizing a gateway                           |
  * | `websockets:gateway_options` | noticing that the first name has been changed   |
+ * | `websockets:message_mapping` | recognizing a `@SubscribeMessage` method        |
  *
  * The package reads message handlers from the prototype of an instance.
  */
@@ -14,6 +15,7 @@ import { warnProtectionOff } from './warn-protection-off.js';
 
 const GATEWAY_METADATA = 'websockets:is_gateway';
 const GATEWAY_OPTIONS_METADATA = 'websockets:gateway_options';
+const MESSAGE_MAPPING_METADATA = 'websockets:message_mapping';
 
 /** The methods of a gateway that Nest calls without awaiting them. */
 export const GATEWAY_HOOKS: readonly string[] = ['afterInit', 'handleConnection', 'handleDisconnect'];
@@ -28,4 +30,8 @@ export function isGateway(modules: ModulesContainer, type: Function): boolean {
     });
   }
   return false;
+}
+
+export function isGatewayHandler(method: object): boolean {
+  return Reflect.hasMetadata(MESSAGE_MAPPING_METADATA, method);
 }

@@ -49,6 +49,7 @@ describe('a method that returns its handler', () => {
       balances: [20, 20],
       isHeldAfterTimeout: [true, true],
       guarded: { withoutLock: status, withLock: status },
+      warnings: [],
     });
   });
 });

@@ -35,6 +35,9 @@ const timeouts = new Subject();
 const timeout = { intercept: (_context, next) => next.handle().pipe(takeUntil(timeouts), defaultIfEmpty('late')) };
 const lock = (...inner) => UseInterceptors(LockInterceptor('wallet'), ...inner);
 
+const warnings = [];
+const logger = { log() {}, error() {}, warn: (message) => warnings.push(message) };
+
 /** Starts an application, and passes `use` a function that sends a request. Returns the error of a refused startup. */
 async function withApplication({ above = [], below = [], onClass = [] }, work, use) {
   const [decorator, handler] = describeRoute(work);
@@ -47,7 +50,7 @@ async function withApplication({ above = [], below = [], onClass = [] }, work, u
   decorate(Wallets, 'handle', ...above, decorator, ...below);
   Reflect.decorate([Controller(), ...onClass], Wallets);
   const imports = [LockModule.forRoot({ drainOnShutdown: false }), ORPCModule.forRoot({})];
-  const options = { logger: false, forceCloseConnections: true };
+  const options = { logger, forceCloseConnections: true };
   const app = await NestFactory.create(createModule({ imports, controllers: [Wallets] }), options);
   try {
     await app.listen(0, '127.0.0.1');
@@ -109,5 +112,6 @@ console.log(
       await abandon({ onClass: [lock(timeout)] }),
     ],
     guarded: { withoutLock: await guarded([]), withLock: await guarded([lock()]) },
+    warnings: warnings.filter((message) => message.includes('LockInterceptor')),
   }),
 );
