@@ -34,6 +34,8 @@ export interface InspectOutput {
   readonly key: string;
   readonly holders: readonly ClaimOutput[];
   readonly waiters: readonly ClaimOutput[];
+  /** The number of waiting callers, as in `list`. Callers of one process can share an entry of `waiters`. */
+  readonly waiterCount: number;
 }
 
 /** The output of `release`. */
@@ -104,6 +106,8 @@ export interface LockOutput {
   readonly holder: ClaimOutput | null;
   /** For how long that holder is known to have held the key. */
   readonly heldMs: number | null;
+  /** The number of holders, or 0 if `holder` is null. For a shared lock, it is a minimum. See `HolderCount`. */
+  readonly holderCount: number;
   readonly waiterCount: number;
   /** The number of recent calls that did not get the lock. */
   readonly refusalCount: number;

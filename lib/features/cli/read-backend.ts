@@ -6,8 +6,8 @@ import { LockConfigError } from '../../errors/lock-config.error.js';
 import { toCachedQueue } from '../diagnostics/survey/cached-queue.js';
 import type { LockScanner } from '../diagnostics/survey/lock-scanner.js';
 import { surveyOnce, type SurveyOptions } from '../diagnostics/survey/survey-once.js';
-import type { CallerView } from '../diagnostics/survey/survey.interface.js';
-import { buildCallerView } from '../diagnostics/survey/views.js';
+import type { QueueView } from '../diagnostics/survey/survey.interface.js';
+import { toQueueView } from '../diagnostics/survey/views.js';
 import type { CommandContext } from './command.interface.js';
 
 /**
@@ -44,9 +44,9 @@ function redactQuotedErrors(scanner: LockScanner, redact: CommandContext['redact
 }
 
 /** Reads the queue of a key, and describes each of its claims as the dashboard does. */
-export async function readQueue(locks: LockManager, key: string): Promise<{ info: LockInfo; claims: CallerView[] }> {
+export async function readQueue(locks: LockManager, key: string): Promise<QueueView & { info: LockInfo }> {
   // The key is inspected apart from the survey, which throws no error, and stops if the reports cannot be read.
   const [info, scanner] = await Promise.all([locks.inspect(key), surveyOnce(locks, { key })]);
   const queue = toCachedQueue(info, scanner.queues.get(key), performance.now());
-  return { info, claims: [...info.holders, ...info.waiters].map((claim) => buildCallerView(scanner, queue, claim)) };
+  return { info, ...toQueueView(scanner, queue, Infinity) };
 }

@@ -53,7 +53,7 @@ function createKey(
     token: '48213',
     ...rest,
   };
-  return { service, key, isHanging: false, waiters: 0, refused: 0, holder };
+  return { service, key, isHanging: false, waiters: 0, refused: 0, holder, holderCount: 1, isShared: false };
 }
 
 /** @param outcomes The first letter of the outcome of each run, oldest first. */
@@ -269,6 +269,6 @@ export function selectKey(state: ViewModel, key: string | undefined): ViewModel 
     canRelease: false,
     leaseLeftMs: null,
   }));
-  const queue: QueueView = { ...row, claims: [row.holder, ...waiters] };
+  const queue: QueueView = { ...row, summary: `${row.waiters} callers waiting.`, claims: [row.holder, ...waiters] };
   return { ...state, queue };
 }

@@ -84,6 +84,24 @@ describe('the page', () => {
     await close();
   });
 
+  it.concurrent('counts the holders of a key, and does not call it freed while others hold it', async () => {
+    const { app, url } = await startApp({
+      imports: [LockModule.forRoot({ drainMs: 100 }), LockDashboardModule.forRoot({ insecure: true })],
+    });
+    const locks = app.get(LockService);
+    for (let count = 0; count < 3; count++) await locks.acquire('pool', { mode: { limit: 3 } });
+    await locks.acquire('page', { mode: 'shared' });
+    const { page, consoleProblems, close } = await browser.open(`${url}/locks#pool`);
+    await page.locator('#keys').getByRole('row', { name: 'pool' }).getByRole('button').click();
+    expect(await page.locator('#keys .badge').allTextContents()).toEqual(['1+ holders', '3 holders']);
+    expect(await page.locator('#queue').textContent()).toContain('3 holders, 0 callers waiting.');
+    await page.getByRole('dialog').getByText('The other holders keep the key').waitFor();
+    await page.getByRole('button', { name: 'Free the key', exact: true }).click();
+    await page.getByText('The holder was removed. Others remain.').waitFor();
+    expect(consoleProblems).toEqual([]);
+    await close();
+  });
+
   it.concurrent('opens a link to one key', async () => {
     const key = 'order:47/11 50% #1&2';
     const { app, url } = await startApp({

@@ -237,7 +237,11 @@ describe('the page of one of three replicas, and the command status', () => {
     await Promise.all([watch(), expectCheapViewers(replicas[2]!, endsAt)]);
     expect([...alarms]).toEqual([]);
 
-    await page.locator('#state').getByText('Nothing is wrong. More than 20,000 keys locked.').waitFor();
+    // A key with waiters is counted even if the truncated list lacks it.
+    await page
+      .locator('#state')
+      .getByText(/^Nothing is wrong\. More than 20,00\d keys locked\./)
+      .waitFor();
     expect(await status()).toMatchObject({ exitCode: 0, state: 'ok', findings: [], gaps: [] });
   }
 });

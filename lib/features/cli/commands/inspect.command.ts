@@ -12,10 +12,10 @@ export const inspectCommand: Command<InspectOutput> = {
   options: [],
 
   async run({ locks, argument: key }) {
-    const { info, claims } = await readQueue(locks, key);
+    const { info, claims, summary, waiters: waiterCount } = await readQueue(locks, key);
     return {
       exitCode: ExitCode.ok,
-      json: { key, holders: info.holders.map(toClaimOutput), waiters: info.waiters.map(toClaimOutput) },
+      json: { key, holders: info.holders.map(toClaimOutput), waiters: info.waiters.map(toClaimOutput), waiterCount },
       print(output) {
         const rows = claims.map((claim) => ({
           cells: [
@@ -27,8 +27,8 @@ export const inspectCommand: Command<InspectOutput> = {
             claim.token ?? NO_VALUE,
           ],
         }));
-        if (rows.length === 0) output.printLine('The key is free.');
-        else output.printTable(['CLAIM', 'STATE', 'CALLER', 'FOR', 'LEASE LEFT', 'TOKEN'], rows);
+        if (rows.length > 0) output.printTable(['CLAIM', 'STATE', 'CALLER', 'FOR', 'LEASE LEFT', 'TOKEN'], rows);
+        output.printLine(summary);
       },
     };
   },

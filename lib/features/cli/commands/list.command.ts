@@ -31,11 +31,12 @@ export const listCommand: Command<ListOutput> = {
       exitCode: getListingExitCode(gaps),
       json: { locks: rows.map((row) => toLockOutput(row, scanner)), lockCount: matching, gaps: gaps.map(toGapOutput) },
       print(output) {
-        const tableRows = rows.map(({ key, holder, waiters, refused, severity }) => ({
+        const tableRows = rows.map(({ key, holder, holderCount, isShared, waiters, refused, severity }) => ({
           cells: [
             key,
             holder === undefined ? NO_VALUE : formatCallerView(holder),
             formatAge(holder?.durationMs),
+            holder === undefined ? NO_VALUE : `${holderCount}${isShared ? '+' : ''}`,
             String(waiters),
             String(refused),
             severity ?? NO_VALUE,
@@ -43,7 +44,7 @@ export const listCommand: Command<ListOutput> = {
           color: getSeverityColor(severity),
         }));
         if (rows.length === 0) output.printLine('No locked key was found.');
-        else output.printTable(['KEY', 'HELD BY', 'FOR', 'WAITING', 'REFUSED', 'FINDING'], tableRows);
+        else output.printTable(['KEY', 'HELD BY', 'FOR', 'HOLDERS', 'WAITING', 'REFUSED', 'FINDING'], tableRows);
         if (matching > rows.length) {
           output.printLine(`${formatCount(matching - rows.length, 'more key')}. Raise --limit to see more.`);
         }
@@ -53,12 +54,16 @@ export const listCommand: Command<ListOutput> = {
   },
 };
 
-function toLockOutput({ key, holder, waiters, refused, severity }: KeyRow, { queues }: LockScanner): LockOutput {
+function toLockOutput(
+  { key, holder, holderCount, waiters, refused, severity }: KeyRow,
+  { queues }: LockScanner,
+): LockOutput {
   const claim = queues.get(key)?.holders[0];
   return {
     key,
     holder: claim === undefined ? null : toClaimOutput(claim),
     heldMs: holder?.durationMs ?? null,
+    holderCount,
     waiterCount: waiters,
     refusalCount: refused,
     severity: severity ?? null,

@@ -27,7 +27,7 @@ let receivedAt = 0;
 let notice = '';
 let pollTimer;
 let isAccessDenied = false;
-/** The service, key and claim that the confirmation dialog is about to force-release. */
+/** The service, key and claim that the confirmation dialog is about to force-release, and `hasOtherHolders`. */
 let releaseTarget;
 
 // Requests to the server.
@@ -260,13 +260,11 @@ function buildOperationsTable(rows) {
 function buildQueueSection(queue) {
   const { key } = getSelectedKey();
   if (key === undefined) return [];
-  const summary =
-    queue?.claims.length === 0 ? 'The key is free.' : `${formatCount(queue?.waiters ?? 0, 'caller')} waiting.`;
   const head = createElement(
     'div',
     { class: 'head' },
     createElement('h2', {}, createCode(key)),
-    span('muted', queue === undefined ? 'It is not known who holds the key.' : summary),
+    span('muted', queue?.summary ?? 'It is not known who holds the key.'),
     createElement('a', { href: '#', class: 'end' }, 'Close'),
   );
   const status = createElement('p', { role: 'status', class: 'notice' }, notice);
@@ -301,10 +299,11 @@ function buildKeysSection({ isTruncated, rows }) {
 
 function buildKeysTable(rows) {
   if (rows.length === 0) return createEmptyText('No locked key was found.');
-  const buildName = ({ isHanging, key, service, severity }) =>
+  const buildName = ({ holderCount, isHanging, isShared, key, service, severity }) =>
     createName(
       severity,
       createKeyLink(service, key),
+      holderCount > 1 || isShared ? span('badge', `${formatNumber(holderCount)}${isShared ? '+' : ''} holders`) : '',
       isHanging ? span('badge', 'may hang') : '',
       formatServiceSuffix(service),
     );
@@ -456,17 +455,15 @@ async function askToRelease({ claim, key, service }) {
   );
   if (holder === undefined) return showNotice('The holder has changed. Nothing was freed.');
   const isReservation = holder.reservation !== undefined;
-  const staysReserved = queue.claims.some((caller) => caller !== holder && caller.reservation !== undefined);
-  const nextText = staysReserved ? 'The key stays reserved' : 'The next one gets the key at once';
-  releaseTarget = { service, key, claim: holder.claim };
+  releaseTarget = { service, key, claim: holder.claim, hasOtherHolders: queue.holderCount > 1 };
   render(
     'free-text',
     createElement('p', {}, createCode(key), ` is ${isReservation ? '' : 'held by '}`, ...buildCaller(holder), '.'),
     createElement(
       'p',
       {},
-      `${formatCount(queue.waiters, 'caller')} waiting. ${nextText}, and ` +
-        (isReservation ? 'the owner of the reservation is not told.' : 'the holder is told that it lost its lock.'),
+      `${formatCount(queue.waiters, 'caller')} waiting. ${describeRelease(queue, holder)}, and ` +
+        (isReservation ? 'the owner of the reservation is not told.' : 'this holder is told that it lost its lock.'),
     ),
     createElement(
       'p',
@@ -479,6 +476,13 @@ async function askToRelease({ claim, key, service }) {
   );
   render('free-problem', '');
   getElement('free').showModal();
+}
+
+/** Says what becomes of the key if this holder is removed. */
+function describeRelease({ claims, holderCount, waiters }, holder) {
+  if (claims.some((caller) => caller !== holder && caller.reservation !== undefined)) return 'The key stays reserved';
+  if (holderCount > 1) return 'The other holders keep the key';
+  return waiters > 0 ? 'The next one gets the key at once' : 'The key becomes free';
 }
 
 /** Shows a message at the selected key, and moves the focus there, because the button disappears with the holder. */
@@ -496,10 +500,12 @@ document.addEventListener('click', ({ target }) => {
 
 getElement('free-now').addEventListener('click', async () => {
   try {
-    const result = await post('release', releaseTarget);
+    const { hasOtherHolders, ...target } = releaseTarget;
+    const result = await post('release', target);
     if (result === undefined) return;
     getElement('free').close();
-    showNotice(result.released ? 'The key was freed.' : 'The holder had released the key before. Nothing was changed.');
+    const releasedText = hasOtherHolders ? 'The holder was removed. Others remain.' : 'The key was freed.';
+    showNotice(result.released ? releasedText : 'The holder had released the key before. Nothing was changed.');
     await poll();
   } catch (error) {
     render('free-problem', /** @type {Error} */ (error).message);

@@ -1,5 +1,6 @@
-import type { LockInfo } from '../../../core/api/lock-info.js';
+import type { ClaimInfo, LockInfo } from '../../../core/api/lock-info.js';
 import type { QueueSnapshot } from './snapshot.interface.js';
+import type { HolderCount } from './survey.interface.js';
 
 /** The queue of a key as the scanner last read it. Times are in milliseconds by the monotonic clock. */
 export interface CachedQueue extends LockInfo {
@@ -35,11 +36,20 @@ export function toQueueSnapshot(queue: CachedQueue, now: number): QueueSnapshot 
     key,
     claim: holders[0]?.claim,
     holderProcesses: holders.map((holder) => holder.process),
+    ...countHolders(holders),
     isReserved: holders[0]?.reservation !== undefined,
     heldMs: readAt - heldSince,
     observedMs: readAt - observedSince,
     waiters: waiters.length,
     waitingMs: Math.max(0, Date.now() - (now - readAt) - (waiters[0]?.since?.getTime() ?? Date.now())),
+  };
+}
+
+/** Counts the holders of a key, as far as their claims show them. */
+export function countHolders(holders: readonly ClaimInfo[]): HolderCount {
+  return {
+    holderCount: holders.some(({ reservation }) => reservation !== undefined) ? 1 : holders.length,
+    isShared: holders.some(({ maxHolders }) => maxHolders === Infinity),
   };
 }
 

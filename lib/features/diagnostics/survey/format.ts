@@ -1,6 +1,7 @@
 import type { ProcessInfo } from '../../../core/api/process-info.js';
 import { maskUserInfo, truncate } from '../../../errors/messages.js';
 import type { ProcessSnapshot } from '../reports/process-report.js';
+import type { HolderCount } from './survey.interface.js';
 
 /** Longer code is truncated, because a key may have hundreds of characters. */
 const MAX_CODE_LENGTH = 120;
@@ -53,6 +54,11 @@ export function formatTickTime(tick: number): string {
   const date = text.slice(0, 10);
   const time = text.slice(11).replace(/(:00)?\.000Z$|Z$/, '');
   return `${new Date().toISOString().startsWith(date) ? '' : `${date} `}${time} UTC`;
+}
+
+/** Returns a text such as "3 holders", or "at least 3 holders" for readers. */
+export function formatHolderCount({ holderCount, isShared }: HolderCount): string {
+  return `${isShared ? 'at least ' : ''}${formatCount(holderCount, 'holder')}`;
 }
 
 export function capitalize(text: string): string {

@@ -2,9 +2,10 @@ import type { ProcessInfo } from '../../../core/api/process-info.js';
 import type { KeyExample, Outcome, ReportedFailure } from '../reports/operation-report.js';
 import type { ProcessSnapshot } from '../reports/process-report.js';
 import type { JobsSnapshot } from './job-runs.js';
+import type { HolderCount } from './survey.interface.js';
 
 /** The queue of a key that has waiting claims, or that may be in trouble for another reason. */
-export interface QueueSnapshot {
+export interface QueueSnapshot extends HolderCount {
   readonly key: string;
   /** The name of the first claim that holds the key. */
   readonly claim: string | undefined;

@@ -96,8 +96,16 @@ export interface CallerView {
   readonly reservation?: { readonly owner: string; readonly expiresAt: number } | undefined;
 }
 
+/** How many callers hold a key. */
+export interface HolderCount {
+  /** The number of claims that hold the key. A reservation and the run under it count as one. */
+  readonly holderCount: number;
+  /** Whether readers hold the key. Those of one process can share a claim, so `holderCount` is then a minimum. */
+  readonly isShared: boolean;
+}
+
 /** A locked key. It comes with the name of its lock service, because two services may use the same key. */
-export interface KeyRow extends Perishable {
+export interface KeyRow extends Perishable, HolderCount {
   readonly service: string;
   readonly key: string;
   /** The severity of the most urgent finding about the key. */
@@ -106,12 +114,14 @@ export interface KeyRow extends Perishable {
   readonly waiters: number;
   /** The number of calls that were refused in the current series of refusals. */
   readonly refused: number;
-  /** Undefined if the key has not been read yet, or is free. */
+  /** The first holder. Undefined if the key has not been read yet, or is free. */
   readonly holder?: CallerView | undefined;
 }
 
 /** A key with its first claims, the holders first. */
 export interface QueueView extends KeyRow {
+  /** Says how many callers hold the key and wait for it, and why there may be fewer claims. */
+  readonly summary: string;
   readonly claims: readonly CallerView[];
 }
 

@@ -1,11 +1,18 @@
 import type { TickOutcome } from '../../../core/api/lock-event.interface.js';
 import type { ClaimInfo } from '../../../core/api/lock-info.js';
 import { TRAIL_LETTERS } from '../../jobs/records/job-record.js';
-import { addBuckets, BUCKET_COUNT, compareOperations, mapOutcomes, sum } from '../reports/operation-report.js';
+import {
+  addBuckets,
+  BUCKET_COUNT,
+  compareOperations,
+  FAILURE_OUTCOMES,
+  mapOutcomes,
+  sum,
+} from '../reports/operation-report.js';
 import { type ProcessSnapshot, UNSENT_VERSION } from '../reports/process-report.js';
-import type { CachedQueue } from './cached-queue.js';
+import { type CachedQueue, countHolders, isFree } from './cached-queue.js';
 import { compareSeverity } from './diagnosis.js';
-import { formatAsCode, formatCount, formatProcessName } from './format.js';
+import { capitalize, formatAsCode, formatCount, formatHolderCount, formatProcessName } from './format.js';
 import { isOverdue, type JobSnapshot } from './job-runs.js';
 import { findByPrefix } from './key-list.js';
 import type { LockScanner } from './lock-scanner.js';
@@ -44,10 +51,12 @@ export function buildVerdict(scanners: readonly LockScanner[]): Verdict {
     const countText = others.length === 0 ? '1 problem:' : `${formatCount(others.length + 1, 'problem')}. The worst:`;
     return { state, headline: `${countText} ${title}.`, findings, gaps };
   }
+  // A notice may count refused calls, and a forced release counts as a lost lock. The headline must not deny either.
+  const isCalm = findings.length === 0 && !scanners.some(hasFailedCalls);
   if (gaps.length > 0) {
     return {
       state: 'incomplete',
-      headline: 'No problem found so far, but not everything was checked.',
+      headline: `No ${isCalm ? '' : 'urgent '}problem found so far, but not everything was checked.`,
       findings,
       gaps,
     };
@@ -57,14 +66,20 @@ export function buildVerdict(scanners: readonly LockScanner[]): Verdict {
     const headline = 'Nothing is stored here. The application is idle, or it uses another prefix or table.';
     return { state: 'ok', headline, findings, gaps };
   }
-  const keyCount = sum(scanners.map(({ lockedKeys }) => lockedKeys.length));
+  const keyCount = sum(scanners.map((scanner) => findLockedKeys(scanner, '').count));
+  const noticesText = findings.length === 0 ? '' : ` ${formatCount(findings.length, 'notice')}.`;
+  const summary = isCalm ? 'Nothing is wrong.' : `No urgent problem.${noticesText}`;
   const prefix = scanners.some(({ keyList }) => keyList.isTruncated) ? 'More than ' : '';
   return {
     state: 'ok',
-    headline: `Nothing is wrong. ${prefix}${formatCount(keyCount, 'key')} locked.`,
+    headline: `${summary} ${prefix}${formatCount(keyCount, 'key')} locked.`,
     findings,
     gaps,
   };
+}
+
+function hasFailedCalls({ snapshot }: LockScanner): boolean {
+  return snapshot.operations.some(({ totals }) => FAILURE_OUTCOMES.some((outcome) => totals[outcome] > 0));
 }
 
 /** Returns one row for each operation, the worst first. */
@@ -171,15 +186,23 @@ export function buildKeyRows(
   prefix: string,
   limit: number,
 ): { rows: KeyRow[]; matching: number } {
-  const { lockedKeys, snapshot } = scanner;
+  const { count, listedKeys, watchedKeys } = findLockedKeys(scanner, prefix);
+  const rows = [...new Set([...watchedKeys, ...listedKeys.slice(0, limit)])].map((key) => buildKeyRow(scanner, key));
+  return { rows: rows.toSorted(compareKeyRows).slice(0, limit), matching: count };
+}
+
+/** Returns the locked keys with the prefix that are listed, those that are watched, and the number of distinct ones. */
+function findLockedKeys(
+  { lockedKeys, snapshot }: LockScanner,
+  prefix: string,
+): { listedKeys: readonly string[]; watchedKeys: readonly string[]; count: number } {
   const watchedKeys = snapshot.queues
     .filter(({ claim, key, waiters }) => key.startsWith(prefix) && (claim !== undefined || waiters > 0))
     .map(({ key }) => key);
   // The list of keys may lack a watched key, because it may be a few seconds older than the queues.
   const unlistedKeys = watchedKeys.filter((key) => findByPrefix(lockedKeys, key)[0] !== key);
   const listedKeys = findByPrefix(lockedKeys, prefix);
-  const rows = [...new Set([...watchedKeys, ...listedKeys.slice(0, limit)])].map((key) => buildKeyRow(scanner, key));
-  return { rows: rows.toSorted(compareKeyRows).slice(0, limit), matching: listedKeys.length + unlistedKeys.length };
+  return { listedKeys, watchedKeys, count: listedKeys.length + unlistedKeys.length };
 }
 
 /** Sorts keys by severity, by the number of waiting and refused callers, and by name. */
@@ -187,15 +210,16 @@ export function compareKeyRows(a: KeyRow, b: KeyRow): number {
   return compareSeverity(a, b) || b.waiters + b.refused - a.waiters - a.refused || (a.key < b.key ? -1 : 1);
 }
 
-function buildKeyRow(scanner: LockScanner, key: string): KeyRow {
-  const queue = scanner.queues.get(key);
+function buildKeyRow(scanner: LockScanner, key: string, queue = scanner.queues.get(key)): KeyRow {
   const finding = scanner.findingsByKey.get(key);
   return {
     service: scanner.name,
     key,
     severity: finding?.severity,
     isHanging: finding?.isHanging ?? false,
-    waiters: countWaiters(key, scanner.snapshot),
+    ...countHolders(queue?.holders ?? []),
+    // The queue of a selected key is newer than the snapshot.
+    waiters: isFree(queue) ? 0 : Math.max(countWaiters(key, scanner.snapshot), queue?.waiters.length ?? 0),
     refused: scanner.refusalsByKey.get(key)?.count ?? 0,
     holder: queue?.holders[0] && buildCallerView(scanner, queue, queue.holders[0]),
     staleMs: scanner.getStaleMs(queue?.readAt),
@@ -205,13 +229,27 @@ function buildKeyRow(scanner: LockScanner, key: string): KeyRow {
 /** Returns a key with its first `MAX_CLAIMS` claims, or undefined if the key has not been read. */
 export function buildQueueView(scanner: LockScanner, key: string): QueueView | undefined {
   const queue = scanner.queues.get(key);
-  if (queue === undefined) return undefined;
-  const claims = [...queue.holders, ...queue.waiters].slice(0, MAX_CLAIMS);
-  return { ...buildKeyRow(scanner, key), claims: claims.map((claim) => buildCallerView(scanner, queue, claim)) };
+  return queue && toQueueView(scanner, queue, MAX_CLAIMS);
+}
+
+/** Describes a queue with its first `maxClaims` claims. */
+export function toQueueView(scanner: LockScanner, queue: CachedQueue, maxClaims: number): QueueView {
+  const row = buildKeyRow(scanner, queue.key, queue);
+  const claims = [...queue.holders, ...queue.waiters];
+  const holdersText = row.holderCount > 1 || row.isShared ? `${capitalize(formatHolderCount(row))}, ` : '';
+  const sentences = [`${holdersText}${formatCount(row.waiters, 'caller')} waiting.`];
+  if (row.isShared || row.waiters > queue.waiters.length) sentences.push('Callers of one process can share a row.');
+  if (claims.length > maxClaims)
+    sentences.push(`The first ${maxClaims} of ${formatCount(claims.length, 'row')} are shown.`);
+  return {
+    ...row,
+    summary: isFree(queue) ? 'The key is free.' : sentences.join(' '),
+    claims: claims.slice(0, maxClaims).map((claim) => buildCallerView(scanner, queue, claim)),
+  };
 }
 
 /** Describes a claim of the queue, with the help of the process reports. */
-export function buildCallerView(scanner: LockScanner, queue: CachedQueue, claim: ClaimInfo): CallerView {
+function buildCallerView(scanner: LockScanner, queue: CachedQueue, claim: ClaimInfo): CallerView {
   // If the queue could not be read again, the hold may have ended, so its duration stays as it was.
   const staleMs = scanner.getStaleMs(queue.readAt);
   const processes = staleMs === undefined ? scanner.snapshot.processes : scanner.processes;
@@ -224,11 +262,14 @@ export function buildCallerView(scanner: LockScanner, queue: CachedQueue, claim:
   const ageAtReadMs = ageMs && Math.max(0, ageMs - (staleMs ?? 0));
   // Prefer the process report, which names the current caller. A claim passes from one caller of its process to the
   // next, even while it waits. So it names only its first caller, and its age is not the wait of its current one.
-  const holder = isLock ? findReportedHolder(key, processInfo, processes) : undefined;
-  const isFirstWaiterOfProcess =
-    processInfo !== undefined && claim === waiters.find((other) => isSameProcess(processInfo, other.process));
-  const waiter = isFirstWaiterOfProcess ? findReportedWaiter(key, processInfo, ageAtReadMs, processes) : undefined;
-  const durationMs = isHolder ? (holder?.heldMs ?? ageAtReadMs) : waiter?.waitingMs;
+  const firstHolder = isLock ? findReportedHolder(key, processInfo, processes) : undefined;
+  const isFirstOfProcess = (claims: readonly ClaimInfo[]): boolean =>
+    processInfo !== undefined && claim === claims.find((other) => isSameProcess(processInfo, other.process));
+  const holder = isFirstOfProcess(holders) ? firstHolder : undefined;
+  const waiter = isFirstOfProcess(waiters) ? findReportedWaiter(key, processInfo, ageAtReadMs, processes) : undefined;
+  // A report names only the first holder of a key. The others of its process cannot have held the key for longer.
+  const heldMs = holder?.heldMs ?? (ageAtReadMs && Math.min(ageAtReadMs, firstHolder?.heldMs ?? Infinity));
+  const durationMs = isHolder ? heldMs : waiter?.waitingMs;
   const isLeader = holder?.isLeader ?? false;
   const mayHang = (durationMs ?? 0) >= LONG_HOLD_MS || scanner.findingsByKey.get(key)?.isHanging === true;
   return {

@@ -7,13 +7,13 @@ import { INTERNALS } from '../../../../lib/core/api/internals.js';
 import type { OpenBackendOptions } from '../../../../lib/features/cli/open-backend.js';
 import type { Environment } from '../../../../lib/features/cli/options.js';
 import { runCli } from '../../../../lib/features/cli/run-cli.js';
-import { serializeReport } from '../../../../lib/features/diagnostics/reports/process-report.js';
+import { type ProcessReport, serializeReport } from '../../../../lib/features/diagnostics/reports/process-report.js';
 import { POLL_INTERVAL_MS, ProcessReporter } from '../../../../lib/features/diagnostics/reports/process-reporter.js';
 import type { JobRecord } from '../../../../lib/features/jobs/records/job-record.js';
 import { VERSION } from '../../../../lib/utils/version.js';
 import { advanceSeconds, freezeTime, until } from '../../../support/applications/apps.js';
 import { FaultyNetwork, trackPromise } from '../../../support/backends/test-cluster.js';
-import { calls, process as createProcess } from '../diagnostics/survey/snapshots.js';
+import { calls, holds, process as createProcess, waits } from '../diagnostics/survey/snapshots.js';
 
 const URL = 'redis://app:hunter%402@db:6379';
 const DESCRIPTION = 'memory db, prefix nestjs-locked';
@@ -76,6 +76,13 @@ async function hang(key: string): Promise<void> {
   await locks.acquire(key, { operation: 'Orders.ship' });
   void trackPromise(locks.acquire(key, { operation: 'Orders.cancel', waitMs: 600_000, mode: 'shared' }));
   await advanceSeconds(8);
+}
+
+/** Stores a report for the process of `locks`. */
+async function report(facts: Partial<ProcessReport>): Promise<void> {
+  const own = createProcess('own', facts);
+  const value = serializeReport({ ...own, process: locks[INTERNALS].process ?? own.process });
+  await backend.records.write('report/own', { value, ttlMs: 600_000 }, undefined);
 }
 
 describe('arguments', () => {
@@ -261,8 +268,8 @@ describe('list and inspect', () => {
     expect(stdout.split('\n').slice(0, 6)).toEqual([
       DESCRIPTION,
       '',
-      expect.stringMatching(/^KEY {6}HELD BY +FOR +WAITING {2}REFUSED {2}FINDING$/),
-      expect.stringMatching(/^order:7 {2}Orders\.ship on .+ \d+ s +1 +0 /),
+      expect.stringMatching(/^KEY {6}HELD BY +FOR +HOLDERS {2}WAITING {2}REFUSED {2}FINDING$/),
+      expect.stringMatching(/^order:7 {2}Orders\.ship on .+ \d+ s +1 +1 +0 /),
       expect.stringMatching(/^order:1 {2}a caller on /),
       '1 more key. Raise --limit to see more.',
     ]);
@@ -278,6 +285,35 @@ describe('list and inspect', () => {
     expect(await runJson(['inspect', 'order:7'])).toMatchObject({
       json: { key: 'order:7', holders: [{ claim, fencingToken: expect.stringMatching(/^\d+$/) }], waiters: [{}] },
     });
+  });
+
+  it('counts the holders of a semaphore, and tells those of one process apart', async () => {
+    for (const operation of ['Chat.ask', 'Chat.embed']) {
+      await locks.acquire('pool', { operation, mode: { limit: 3 } });
+      await advanceSeconds(4);
+    }
+    await report({ holding: [holds('pool', 'Chat.ask', { heldMs: 8_000 })] });
+    expect((await run(['list'])).stdout).toMatch(/\npool .+ 8 s +2 +0 +0 /);
+    expect(await runJson(['list'])).toMatchObject({ json: { locks: [{ holderCount: 2 }] } });
+    expect((await run(['inspect', 'pool'])).stdout).toMatch(
+      /Chat\.ask .+ 8 s .+\n.+Chat\.embed .+ 4 s .+\n2 holders, 0 callers waiting\.\n$/,
+    );
+  });
+
+  it('shows the number of readers as a minimum, because they can share a claim', async () => {
+    for (let count = 0; count < 3; count++) await locks.acquire('page', { mode: 'shared' });
+    expect((await run(['list'])).stdout).toMatch(/\npage .+ s +1\+ +0 +0 /);
+    expect((await run(['inspect', 'page'])).stdout).toContain('At least 1 holder, 0 callers waiting. Callers of one');
+  });
+
+  it('counts the same waiters in both commands, although they share a claim', async () => {
+    await hang('order:7');
+    await report({ waiting: [waits('order:7', 'Orders.cancel', { waiterCount: 3 })] });
+    expect(await runJson(['list'])).toMatchObject({ json: { locks: [{ waiterCount: 3 }] } });
+    expect(await runJson(['inspect', 'order:7'])).toMatchObject({ json: { waiters: [{}], waiterCount: 3 } });
+    expect((await run(['inspect', 'order:7'])).stdout).toContain(
+      '\n3 callers waiting. Callers of one process can share a row.\n',
+    );
   });
 
   it('does not print the age of a claim as the wait of the caller that has taken it over', async () => {
@@ -521,14 +557,32 @@ describe('the fields of --json', () => {
   });
 
   it('list', async () => {
-    const lock = { key: 'order:7', holder, heldMs: anyNumber, waiterCount: 1, refusalCount: 0, severity: null };
+    const lock = {
+      key: 'order:7',
+      holder,
+      heldMs: anyNumber,
+      holderCount: 1,
+      waiterCount: 1,
+      refusalCount: 0,
+      severity: null,
+    };
     expect(await getJson('list', 'order:')).toEqual({ locks: [lock], lockCount: 1, gaps: [gap] });
   });
 
   it('inspect', async () => {
     const waiter = { ...holder, maxHolders: null, process: { ...holder.process, operation: 'Orders.cancel' } };
-    expect(await getJson('inspect', 'order:7')).toEqual({ key: 'order:7', holders: [holder], waiters: [waiter] });
-    expect(await getJson('inspect', 'seat:7')).toEqual({ key: 'seat:7', holders: [reservationHolder], waiters: [] });
+    expect(await getJson('inspect', 'order:7')).toEqual({
+      key: 'order:7',
+      holders: [holder],
+      waiters: [waiter],
+      waiterCount: 1,
+    });
+    expect(await getJson('inspect', 'seat:7')).toEqual({
+      key: 'seat:7',
+      holders: [reservationHolder],
+      waiters: [],
+      waiterCount: 0,
+    });
   });
 
   it('release', async () => {

@@ -1,7 +1,7 @@
 import { formatDuration } from '../../../../errors/messages.js';
 import { BLOCKING_WARNING_MS } from '../../../jobs/records/job-record.js';
 import { sum } from '../../reports/operation-report.js';
-import { formatAsCode, formatCaller, formatCount } from '../format.js';
+import { formatAsCode, formatCaller, formatCount, formatHolderCount } from '../format.js';
 import {
   countWaiters,
   FAILED_CALLS_WARNING_MS,
@@ -134,14 +134,15 @@ function describeLongHold({ now, processes }: Snapshot, hold: BlockingHold, othe
       ? `${holder} acquired ${key} ${duration} ago and has not released it, ${effect}.`
       : `${holder} has held ${key} for ${duration}, ${effect}.`;
   const lossText = reported?.isLost ? ' It has lost the lock, but the server keeps the key for it.' : '';
+  const holdersText = queue.holderCount > 1 ? ` The key has ${formatHolderCount(queue)}.` : '';
   const othersText = otherCount === 0 ? '' : ` Its operation has ${formatCount(otherCount, 'other long hold')}.`;
-  const remedy = getRemedy(reported, mayHang, hasTimeouts || otherCount > 0);
+  const remedy = getRemedy(hold, hasTimeouts || otherCount > 0);
   return {
     kind: 'long-hold',
     severity: mayHang ? 'warning' : 'notice',
     ...facts,
     title: `${formatCaller(getOperation(hold), undefined, processes)} has held ${key} for ${duration}`,
-    sentence: sentence + lossText + othersText,
+    sentence: sentence + lossText + othersText + holdersText,
     remedy,
   };
 }
@@ -150,15 +151,17 @@ function isLeading(holder: ReportedHolder | undefined): boolean {
   return holder?.isLeader === true && holder.isLost !== true;
 }
 
-function getRemedy(holder: ReportedHolder | undefined, mayHang: boolean, isSlow: boolean): string {
+function getRemedy({ mayHang, queue, reported: holder }: BlockingHold, isSlow: boolean): string {
   if (isLeading(holder))
     return 'It is a leader, which keeps its key for as long as it runs. Give the other callers another key.';
   if (!mayHang && isSlow) return 'Look for what these calls wait for, such as a slow service or query.';
-  if (!mayHang) return 'No call is failing because of it. If the work takes this long, nothing needs to be done.';
+  if (!mayHang) return 'If the work should not take this long, look for what it waits for.';
   if (holder?.hasBody === false)
     return 'If its code has ended, a release is missing: use `run()` or `await using`. Free the key to let the next caller go on.';
+  const leaderText = holder === undefined ? ' A leader may hold its key for ever.' : '';
+  const result = queue.holderCount > 1 ? 'the other holders keep it, and' : 'the next caller gets it, but';
   return (
-    'Look for what it waits for, such as a request without a timeout. Free the key only if it hangs: the next caller ' +
-    `gets it, but the code of this one is not stopped.${holder === undefined ? ' A leader may hold its key for ever.' : ''}`
+    'Look for what it waits for, such as a request without a timeout. Free the key only if it hangs: ' +
+    `${result} the code of this one is not stopped.${leaderText}`
   );
 }

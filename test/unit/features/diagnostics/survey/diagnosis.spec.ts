@@ -29,6 +29,8 @@ const incidents: readonly [name: string, now: Partial<Snapshot>, sentences: read
     refusing(holding()),
     ['`Orders.ship` on web-1 has held `order:7` for 10 s, and 4 calls were refused.'],
   ],
+  ['a full semaphore', refusing(holding(), { holderCount: 3 }), ['were refused. The key has 3 holders.']],
+  ['several readers', refusing(holding(), { holderCount: 2, isShared: true }), ['The key has at least 2 holders.']],
   ['a holder that had no room in its report', refusing(crowded), ['for 9 s, and 4 calls were refused.']],
   [
     'refusals that began before the hold',
@@ -350,6 +352,11 @@ describe('the diagnosis', () => {
     expect(ofReservation).toMatchObject({ isHanging: false, remedy: expect.stringContaining('is reserved') });
   });
 
+  it('does not promise the key to the next caller if it has other holders', () => {
+    const [finding] = diagnose(refusing(holding(), { holderCount: 2, isShared: true }, timedOut(0)));
+    expect(finding?.remedy).toContain('the other holders keep it');
+  });
+
   it('names a leader that has lost its lock and keeps its key, although no call waits', () => {
     const holder = { holding: [holds('order:7', 'Orders.lead', { isLeader: true, isLost: true })] };
     const snapshot = {
@@ -385,7 +392,7 @@ describe('the diagnosis', () => {
     const snapshot = refusing(holding(), {}, timedOut(0));
     expect(diagnose({ ...snapshot, processes: [...snapshot.processes, ...others] })).toMatchObject([
       { kind: 'timeouts', severity: 'warning' },
-      { kind: 'long-hold', severity: 'notice', remedy: expect.not.stringContaining('No call') },
+      { kind: 'long-hold', severity: 'notice', remedy: expect.stringContaining('a slow service') },
     ]);
   });
 

@@ -7,7 +7,7 @@ import { type ProcessReport, serializeReport } from '../../../../../lib/features
 import { LockScanner } from '../../../../../lib/features/diagnostics/survey/lock-scanner.js';
 import { surveyOnce } from '../../../../../lib/features/diagnostics/survey/survey-once.js';
 import type { ViewModel } from '../../../../../lib/features/diagnostics/survey/survey.interface.js';
-import { buildVerdict } from '../../../../../lib/features/diagnostics/survey/views.js';
+import { buildQueueView, buildVerdict } from '../../../../../lib/features/diagnostics/survey/views.js';
 import { advanceSeconds, freezeTime } from '../../../../support/applications/apps.js';
 import { trackPromise } from '../../../../support/backends/test-cluster.js';
 import { calls, holds, process } from './snapshots.js';
@@ -93,6 +93,58 @@ describe('the view model', () => {
       'Nothing is wrong. 1 key locked.',
       { matching: 1, rows: [{ key: 'held' }] },
     ]);
+  });
+
+  it.each([
+    ['25 calls were refused', calls('busy', 'a', 25)],
+    ['25 calls timed out', calls('timedOut', 'a', 25, { lastAgoMs: 70_000 })],
+  ])('neither raises an alarm nor denies it if a notice says that %s', async (text, refusals) => {
+    await locks.acquire('a');
+    await report({ holding: [holds('a', 'A.b', { heldMs: 90_000 })], ...refusals });
+    const remedy = expect.not.stringMatching(/no call|nothing/i);
+    expect(await viewAfter(0)).toMatchObject({
+      state: 'ok',
+      headline: 'No urgent problem. 1 notice. 1 key locked.',
+      findings: [{ sentence: expect.stringContaining(text), remedy }],
+    });
+    await store('report/future', '{"format":99}');
+    expect((await viewAfter(2)).headline).toBe('No urgent problem found so far, but not everything was checked.');
+  });
+
+  it.each([
+    ['No urgent problem', 'a forced release', calls('lost', 'a', 1, { reason: 'forced' })],
+    ['Nothing is wrong', 'refusals behind short holds', calls('busy', 'a', 25)],
+  ])('says "%s" after %s', async (text, _name, facts) => {
+    await report(facts);
+    expect(await viewAfter(0)).toMatchObject({ state: 'ok', headline: `${text}. 0 keys locked.`, findings: [] });
+  });
+
+  it('counts a key in the headline that was locked after the listing, as the table does', async () => {
+    jest.spyOn(backend, 'list').mockImplementation(async function* () {
+      yield* [];
+    });
+    await locks.acquire('a');
+    await report(calls('busy', 'a', 1));
+    expect(await viewAfter(0)).toMatchObject({ headline: 'Nothing is wrong. 1 key locked.', keys: { matching: 1 } });
+  });
+
+  it('counts the callers of the selected key that came after the scan, and the rows that it leaves out', async () => {
+    const scanner = new LockScanner('default', locks);
+    await scanner.refreshForViewer('', 'pool');
+    for (let count = 0; count < 25; count++) await locks.acquire('pool', { mode: { limit: 25 } });
+    void trackPromise(locks.acquire('pool', { waitMs: 600_000 }));
+    await advanceSeconds(0.5);
+    await scanner.refreshForViewer('', 'pool');
+    expect(buildQueueView(scanner, 'pool')).toMatchObject({
+      waiters: 1,
+      summary: '25 holders, 1 caller waiting. The first 20 of 26 rows are shown.',
+    });
+  });
+
+  it('counts a reservation and the run under it as one holder', async () => {
+    await locks.reserve('seat', { owner: 'ann', ttlMs: 60_000 });
+    const { keys } = await locks.runWithReservation({ key: 'seat', owner: 'ann' }, () => viewAfter(0));
+    expect(keys.rows).toMatchObject([{ holderCount: 1 }]);
   });
 
   it('puts a refusing holder first, keeps its start, and offers to release long holds except leaders', async () => {

@@ -65,6 +65,8 @@ export function queue(key: string, facts: Partial<QueueSnapshot> = {}): QueueSna
     key,
     claim: 'abc',
     holderProcesses: [processInfo],
+    holderCount: 1,
+    isShared: false,
     isReserved: false,
     heldMs: 9_000,
     observedMs: 9_000,
