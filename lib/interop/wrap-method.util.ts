@@ -61,8 +61,10 @@ export function copyMethodMetadata(wrapper: object, method: (...args: never[]) =
   }
   const { prototype: _, ...properties } = Object.getOwnPropertyDescriptors(method);
   Object.defineProperties(wrapper, properties);
-  // Other decorators, such as `@CreateRequestContext()` of MikroORM 7, accept only async functions.
-  if (method.constructor.name === 'AsyncFunction') Object.setPrototypeOf(wrapper, Object.getPrototypeOf(method));
+  // Other decorators, such as `@CreateRequestContext()` of MikroORM 7, accept only async functions. A second
+  // `@Locked` must see an async generator function, or it would return a promise of the generator.
+  if (['AsyncFunction', 'AsyncGeneratorFunction'].includes(method.constructor.name))
+    Object.setPrototypeOf(wrapper, Object.getPrototypeOf(method));
 }
 
 /** Returns an object and its prototypes, nearest first, without `Object.prototype`. */

@@ -425,3 +425,19 @@ describe('a web stream', () => {
     await until(() => made.destroyed);
   });
 });
+
+it('an async generator with two decorators is still a generator, and holds both locks until it ends', async () => {
+  class Answers {
+    @Locked('upper')
+    @Locked('lower', { mode: { limit: 3 } })
+    async *get(): AsyncGenerator<string | undefined> {
+      yield keyNow();
+    }
+  }
+  const [answers, locks] = await startAppWith(Answers);
+  const getQueues = () => Promise.all(['upper', 'lower'].map((key) => getQueueCounts(locks, key)));
+  const answer = answers.get();
+  expect([(await answer.next()).value, await getQueues()]).toEqual(['lower', [held, held]]);
+  await answer.return(undefined);
+  expect(await getQueues()).toEqual([emptyQueue, emptyQueue]);
+});
