@@ -8,7 +8,14 @@ import {
   type Provider,
   type Type,
 } from '@nestjs/common';
-import { APP_FILTER, DiscoveryModule, DiscoveryService, HttpAdapterHost, ModulesContainer } from '@nestjs/core';
+import {
+  APP_FILTER,
+  ApplicationConfig,
+  DiscoveryModule,
+  DiscoveryService,
+  HttpAdapterHost,
+  ModulesContainer,
+} from '@nestjs/core';
 import type { ForeignOptions } from './core/api/lock-options.interface.js';
 import { detectDuplicatePackage } from './discovery/detect-duplicate-package.js';
 import { HandlerWrapper } from './discovery/handler-wrapper.js';
@@ -88,7 +95,7 @@ class LockDrainModule {}
 @Module({
   imports: [LockExplorerModule, LockDrainModule],
   providers: [
-    provideClassOnce(HandlerWrapper, [ModulesContainer]),
+    provideClassOnce(HandlerWrapper, [ModulesContainer, ApplicationConfig]),
     provideClassOnce(RunningCallsService, [ModulesContainer]),
     { provide: APP_FILTER, useClass: LockErrorFilter },
   ],

@@ -38,7 +38,8 @@ import type {
  * until that stream ends. Set `maxHoldMs` if the reader of a stream may never finish.
  *
  * If your method returns an Observable, declare that return type, and import `Observable` as a value, not with
- * `import type`. Otherwise the call may return a promise of the Observable.
+ * `import type`. Otherwise the call may return a promise of the Observable. An unsubscription releases the lock at
+ * once, even if the work behind the Observable is still running.
  *
  * @param key A string, a list of strings that are locked together, or a function that computes one of these from the
  * method's arguments. In a regular `function`, `this` is the instance. The compiler checks the parameters whose types

@@ -1,5 +1,5 @@
 import { Inject, Injectable, type OnModuleInit, Scope, type Type } from '@nestjs/common';
-import { ModulesContainer } from '@nestjs/core';
+import { ApplicationConfig, ModulesContainer } from '@nestjs/core';
 import { getHandlerWrappings, hasGlobalLockInterceptor } from '../interceptors/wrap-route-handlers.js';
 import type { MethodWrapping } from '../interop/method-wrapping.interface.js';
 import { isMessageHandler } from '../interop/microservices.adapter.js';
@@ -42,7 +42,10 @@ export class HandlerWrapper implements OnModuleInit {
   /** The prototypes that this class has inserted between an instance and its class. */
   private readonly insertedPrototypes = new WeakSet<object>();
 
-  constructor(@Inject(ModulesContainer) private readonly modules: ModulesContainer) {
+  constructor(
+    @Inject(ModulesContainer) private readonly modules: ModulesContainer,
+    @Inject(ApplicationConfig) private readonly application: ApplicationConfig,
+  ) {
     this.targets = this.findTargets();
     for (const target of this.targets) {
       const { wrapper } = target;
@@ -65,14 +68,14 @@ export class HandlerWrapper implements OnModuleInit {
   }
 
   private findTargets(): Target[] {
-    const { modules } = this;
-    const hasGlobalInterceptor = hasGlobalLockInterceptor(modules);
+    const { application, modules } = this;
+    const hasGlobalLock = hasGlobalLockInterceptor(modules);
     return getInstanceWrappers(modules).flatMap(({ kind, wrapper }) => {
       const type = getProviderClass(wrapper);
       if (type === undefined) return [];
       const isController = kind === 'controller';
       const methods = getDecoratedMethods(type.prototype as object);
-      const wrappings = getHandlerWrappings(modules, type, methods, { isController, hasGlobalInterceptor });
+      const wrappings = getHandlerWrappings(modules, application, type, methods, { isController, hasGlobalLock });
       return wrappings.length > 0 ? { wrapper, type, isController, wrappings } : [];
     });
   }

@@ -1,14 +1,15 @@
 import 'reflect-metadata';
 import { Req, type Type } from '@nestjs/common';
-import type { ModulesContainer } from '@nestjs/core';
+import type { ApplicationConfig, ModulesContainer } from '@nestjs/core';
 import { EMPTY, Observable } from 'rxjs';
 import { isResolver } from '../interop/graphql.adapter.js';
 import type { MethodWrapping } from '../interop/method-wrapping.interface.js';
-import { getInterceptors, isSseHandler } from '../interop/nest-core.adapter.js';
+import { getInterceptors, hasGlobalInterceptor, isSseHandler } from '../interop/nest-core.adapter.js';
 import { type ClassMethod, getInstanceWrappers, getProviderClass } from '../interop/providers.util.js';
 import { isGateway } from '../interop/websockets.adapter.js';
-import { ClientConnection, type HttpRequest } from '../invocation/client-connection.js';
+import { ClientConnection, isHttpRequest } from '../invocation/client-connection.js';
 import { getLockedMetadata } from '../invocation/locked-metadata.util.js';
+import { acquireBeforeSubscription } from '../invocation/result-handlers.js';
 import { isRealObservable } from '../invocation/wrap-stream.js';
 import { isLockInterceptor } from './lock-interceptor.util.js';
 import { trackHandler } from './track-handler.js';
@@ -33,19 +34,24 @@ export function hasGlobalLockInterceptor(modules: ModulesContainer): boolean {
  */
 export function getHandlerWrappings(
   modules: ModulesContainer,
+  application: ApplicationConfig,
   type: Type,
   methods: readonly ClassMethod[],
-  { isController, hasGlobalInterceptor }: { readonly isController: boolean; readonly hasGlobalInterceptor: boolean },
+  { isController, hasGlobalLock }: { readonly isController: boolean; readonly hasGlobalLock: boolean },
 ): MethodWrapping[] {
   const hasInterceptor = (target: object): boolean => getInterceptors(target).some(isLockInterceptor);
   const wrappings: MethodWrapping[] = [];
   for (const classMethod of methods) {
     const { name, method } = classMethod;
     const isCoveredByClass =
-      hasInterceptor(type) ||
-      (hasGlobalInterceptor && (isController || isGateway(modules, type) || isResolver(type, method)));
+      hasInterceptor(type) || (hasGlobalLock && (isController || isGateway(modules, type) || isResolver(type, method)));
     if (isSseHandler(method) && getLockedMetadata(method).length > 0)
-      wrappings.push({ name, purpose: 'client', isCoveredByClass, wrap: addClientConnectionArgument(classMethod) });
+      wrappings.push({
+        name,
+        purpose: 'client',
+        isCoveredByClass,
+        wrap: prepareSseHandler(application, type, classMethod),
+      });
     if (isCoveredByClass || hasInterceptor(method))
       wrappings.push({
         name,
@@ -62,24 +68,31 @@ export function getHandlerWrappings(
  * the client disconnects. Nest itself does not cancel an async method in that case, and some versions subscribe to
  * its result although the client has left. So such a result is discarded.
  *
- * An interceptor cannot pass the request instead: the response would start before the lock is acquired, so its status
- * could not be 423.
+ * Nest sends the status 200 as soon as it has an Observable, so the wrapper returns a promise until the lock is
+ * acquired. That is of no use behind an interceptor, whose unsubscription must also be able to end the wait.
  *
  * @returns A function that wraps the method, and converts the request to a ClientConnection.
  */
-function addClientConnectionArgument({ prototype, name, method }: ClassMethod): MethodWrapping['wrap'] {
+function prepareSseHandler(
+  application: ApplicationConfig,
+  type: Type,
+  { prototype, name, method }: ClassMethod,
+): MethodWrapping['wrap'] {
   const parameters = Reflect.getMetadata('design:paramtypes', prototype, name) as readonly unknown[] | undefined;
   const { length } = parameters ?? method;
   Req()(prototype, name, length);
+  const hasOwnInterceptor = [type, method].some((target) => getInterceptors(target).length > 0);
   return (lockedMethod) =>
     function (...args) {
-      const request = args[length] as HttpRequest | undefined;
+      const request = args[length];
       // There is no request if the application calls the method directly.
-      if (request === undefined) return lockedMethod.apply(this, args);
+      if (!isHttpRequest(request)) return lockedMethod.apply(this, args);
       const client = new ClientConnection(request);
       const result = lockedMethod.apply(this, [...args.slice(0, length), client]);
-      if (!(result instanceof Promise)) return result;
-      return result.then((events) => (client.isClosed && isRealObservable(events) ? discard(events) : events));
+      const isIntercepted = hasOwnInterceptor || hasGlobalInterceptor(application);
+      const pending = isIntercepted ? result : Promise.resolve(result).then(acquireBeforeSubscription);
+      if (!(pending instanceof Promise)) return pending;
+      return pending.then((events) => (client.isClosed && isRealObservable(events) ? discard(events) : events));
     };
 }
 

@@ -13,6 +13,7 @@
  * | `PATH_METADATA`                                           | keeping the order of the routes                  |
  * | `FILTER_CATCH_EXCEPTIONS`, `getGlobalRequestFilters`      | passing the status 500 to a catch-all filter     |
  * | `getGlobalGuards`, `getGlobalRequestGuards`               | the advice of the dashboard about global guards  |
+ * | `getGlobalInterceptors`, `getGlobalRequestInterceptors`   | delaying the headers of a locked `@Sse` method   |
  * | `SELF_DECLARED_DEPS_METADATA`, `OPTIONAL_DEPS_METADATA`,  | finding the classes that inject a lock service   |
  * | `PROPERTY_DEPS_METADATA`                                  |                                                  |
  *
@@ -171,6 +172,11 @@ export function getGlobalFilters(application: ApplicationConfig, request: object
 /** Returns whether the application has a global guard, which may be request-scoped. */
 export function hasGlobalGuard(application: ApplicationConfig): boolean {
   return application.getGlobalGuards().length + application.getGlobalRequestGuards().length > 0;
+}
+
+/** Returns whether the application has a global interceptor, which may be request-scoped. */
+export function hasGlobalInterceptor(application: ApplicationConfig): boolean {
+  return application.getGlobalInterceptors().length + application.getGlobalRequestInterceptors().length > 0;
 }
 
 /**

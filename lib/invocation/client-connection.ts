@@ -1,6 +1,7 @@
 import { HttpException } from '@nestjs/common';
 import { Observable } from 'rxjs';
 import type { GrpcCall } from '../interop/microservices.adapter.js';
+import { isObject } from '../utils/validate-options.js';
 
 /** The socket of an HTTP/1 request, the stream of an HTTP/2 request, or the plain object of a serverless adapter. */
 interface Connection {
@@ -18,6 +19,11 @@ export interface HttpRequest {
   readonly socket?: Connection;
   readonly headers?: Readonly<Record<string, unknown>>;
   readonly readableEnded?: boolean;
+}
+
+/** Returns whether a value is the request of Express or Fastify. */
+export function isHttpRequest(value: unknown): value is HttpRequest {
+  return isObject(value) && 'socket' in value;
 }
 
 /** The status that nginx logs for a request whose client has disconnected. */

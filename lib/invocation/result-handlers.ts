@@ -94,6 +94,25 @@ export function runAsObservable(invocation: Invocation, body: Body): Observable<
   });
 }
 
+/** The functions with which `acquireBeforeSubscription` starts the calls of `@Sse` methods. */
+const startersByObservable = new WeakMap<object, () => Promise<unknown>>();
+
+/** Works like `runAsObservable`. If the call has a client, `acquireBeforeSubscription` accepts its result. */
+function runAsEventStream(invocation: Invocation, body: Body): Observable<unknown> {
+  const events = runAsObservable(invocation, body);
+  if (invocation.client) startersByObservable.set(events, () => runAsPromise(invocation, body).then(toObservable));
+  return events;
+}
+
+/**
+ * Takes the Observable that `@Locked` has returned for an `@Sse` method, and starts its call without a subscription.
+ * Returns a promise of the events, as for an async method. Any other value is returned unchanged, such as an Observable
+ * that another decorator has derived from it.
+ */
+export function acquireBeforeSubscription(result: unknown): unknown {
+  return isRealObservable(result) ? (startersByObservable.get(result)?.() ?? result) : result;
+}
+
 /** Returns the value if it is an Observable, otherwise an Observable that emits it. */
 function toObservable(value: unknown): Observable<unknown> {
   // `of` would take a value with a method `schedule` for a scheduler.
@@ -150,7 +169,7 @@ export function selectResultHandler(operation: string, method: object, returnTyp
   if (functionKind === 'AsyncGeneratorFunction') return runAsGenerator;
   if (functionKind !== 'GeneratorFunction') {
     if (typeof returnType !== 'function' || returnType === Object || hasMethod(returnType, 'then')) return runAsPromise;
-    if (isObservablePrototype(returnType.prototype)) return runAsObservable;
+    if (isObservablePrototype(returnType.prototype)) return runAsEventStream;
   }
   throw new LockConfigError(
     returnType === Function

@@ -75,6 +75,7 @@ describe.each(PEER_APPLICATIONS)('an application with Nest $nest', ({ nest, depe
     expect(run('http')).toMatchObject({
       free: { status: 200, body: 'shipped' },
       locked: { status: 423, retryAfter: '1', body: expect.stringContaining('"statusCode":423') },
+      events: [{ status: 200, body: expect.stringContaining('data: shipped') }, { status: 423 }],
       pages: [200, 200],
       healthy: { status: 'ok', info: { locks: { status: 'up' } } },
       closing: { status: 'error', error: { locks: { status: 'down' } } },

@@ -1,13 +1,11 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
-import { Controller, Sse } from '@nestjs/common';
-import { Observable, of } from 'rxjs';
 import { type LockErrorResponse, type LockModuleOptions, LockService } from 'nestjs-locked';
-import { Locked, LockModule, LockNotAcquiredError } from 'nestjs-locked';
+import { LockNotAcquiredError } from 'nestjs-locked';
 import { entriesWithRedis } from '../../e2e/entry-points/entries/with-redis.js';
 import { entriesWithoutServer } from '../../e2e/entry-points/entries/without-server.js';
 import { Variant } from '../../e2e/entry-points/variant.js';
 import { KEY, Workload } from '../../e2e/entry-points/workload.js';
-import { type HttpClient, LogCollector, startHttpApp, until } from '../../support/applications/apps.js';
+import { LogCollector, until } from '../../support/applications/apps.js';
 import { type RedisServer, startRedisServer } from '../../support/servers/redis-server.js';
 
 const entries = { ...entriesWithoutServer, ...entriesWithRedis };
@@ -132,42 +130,3 @@ async function expectAnswer(name: EntryPointName, locks: LockModuleOptions, answ
     await door.close();
   }
 }
-
-describe('server-sent events', () => {
-  @Controller()
-  class Feeds {
-    @Sse('observable')
-    @Locked(KEY)
-    observable(): Observable<{ data: string }> {
-      return of({ data: 'mine' });
-    }
-
-    @Sse('promise')
-    @Locked(KEY)
-    async promise(): Promise<Observable<{ data: string }>> {
-      return of({ data: 'mine' });
-    }
-  }
-
-  async function busyFeeds(log: LogCollector): Promise<HttpClient> {
-    const send = await startHttpApp({ imports: [LockModule.forRoot({ waitMs: 100 })], controllers: [Feeds] }, log);
-    await send.app.get(LockService).acquire(KEY);
-    return send;
-  }
-
-  it('are answered with 423 if the key is locked and the method returns a promise', async () => {
-    const send = await busyFeeds(new LogCollector());
-    const answer = await send('/promise');
-    // Retry-After is the time that the request has waited, which may be several seconds on a busy machine.
-    expect([answer.status, answer.headers.get('retry-after')]).toEqual([423, expect.stringMatching(/^[1-9]\d?$/)]);
-  });
-
-  it('start before the grant if the method returns an Observable, and report the error as an event', async () => {
-    const log = new LogCollector();
-    const send = await busyFeeds(log);
-    const answer = await send('/observable');
-    expect(answer.status).toBe(200);
-    expect(await answer.text()).toContain('event: error');
-    expect(log.errors).toEqual([expect.any(LockNotAcquiredError)]);
-  });
-});

@@ -3,7 +3,7 @@
 import 'reflect-metadata';
 import { mock } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { Controller, Get, Inject, Injectable } from '@nestjs/common';
+import { Controller, Get, Inject, Injectable, Sse } from '@nestjs/common';
 import { LazyModuleLoader, NestFactory, REQUEST } from '@nestjs/core';
 import { Cron, Interval, ScheduleModule, SchedulerRegistry, Timeout } from '@nestjs/schedule';
 import { HealthCheckService, TerminusModule } from '@nestjs/terminus';
@@ -27,6 +27,7 @@ import { LockTelemetryModule } from 'nestjs-locked/opentelemetry';
 import { RedisBackend } from 'nestjs-locked/redis';
 import { LockHealthIndicator } from 'nestjs-locked/terminus';
 import { createClient } from 'redis';
+import { Observable, of } from 'rxjs';
 import { createModule, decorate } from './decorate.mjs';
 
 process.env.TZ = 'Europe/Berlin';
@@ -54,7 +55,13 @@ async function http() {
     async ship() {
       return 'shipped';
     }
+
+    watch() {
+      return of({ data: 'shipped' });
+    }
   }
+  Reflect.defineMetadata('design:returntype', Observable, Orders.prototype, 'watch');
+  decorate(Orders, 'watch', Sse('events'), Locked('order', { waitMs: 50 }));
   decorate(Orders, 'ship', Get(), Locked('order', { waitMs: 0 }));
   Controller('orders')(Orders);
   const dashboards = ['/one', '/two'].map((path) => LockDashboardModule.forRoot({ path, insecure: true }));
@@ -78,12 +85,13 @@ async function http() {
 
   const free = await get('/orders');
   const locked = await app.get(LockService).run('order', () => get('/orders'));
+  const events = [await get('/orders/events'), await app.get(LockService).run('order', () => get('/orders/events'))];
   const pages = [(await get('/one')).status, (await get('/two/files/page.js')).status];
   const healthy = await checkHealth();
   indicator.onModuleDestroy();
   const closing = await checkHealth();
   await app.close();
-  return { free, locked, pages, healthy, closing };
+  return { free, locked, events, pages, healthy, closing };
 }
 
 /** Returns the state of the port and the locks in the shutdown hooks of a provider, for each place of that provider. */
