@@ -21,6 +21,7 @@ const TOPICS = {
   'recipes/charge-once': 'idempotency idempotent payment',
   'recipes/run-migrations': 'migrations boot startup',
   'recipes/single-flight': 'cache stampede refresh oauth',
+  'recipes/stream-an-answer': 'sse llm chat',
   'recipes/webhooks': 'webhook duplicate deduplicate',
   reservations: 'reservation reserve cooldown debounce',
   'task-scheduling': 'cron scheduler',

@@ -240,7 +240,7 @@ describe('a filter of the application', () => {
   @Catch(LockNotAcquiredError)
   class Teapot implements ExceptionFilter {
     catch(_error: LockNotAcquiredError, host: ArgumentsHost): void {
-      host.switchToHttp().getResponse<{ sendStatus(status: number): void }>().sendStatus(418);
+      host.switchToHttp().getResponse().status(418).json({ error: 'busy' });
     }
   }
 
@@ -249,7 +249,8 @@ describe('a filter of the application', () => {
     app.useGlobalFilters(new Teapot());
     await app.listen(0, '127.0.0.1');
     await app.get(LockService).acquire('secret-key');
-    expect((await fetch(`${await app.getUrl()}/busy`)).status).toBe(418);
+    const response = await fetch(`${await app.getUrl()}/busy`);
+    expect([response.status, await response.json()]).toEqual([418, { error: 'busy' }]);
     await closeApp(app);
   });
 });

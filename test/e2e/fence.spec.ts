@@ -17,6 +17,9 @@ import {
 import { MemoryBackend } from 'nestjs-locked/memory';
 import { attachLockService, NoopLockService, TestingBackend } from 'nestjs-locked/testing';
 import { fence } from 'nestjs-locked/transactions';
+import { AnswersService } from '../../docs/snippets/stream-an-answer/answers.service.js';
+import { MessagesRepository } from '../../docs/snippets/stream-an-answer/messages.repository.js';
+import { ModelClient } from '../../docs/snippets/stream-an-answer/model.client.js';
 import { advanceSeconds, freezeTime, startApp } from '../support/applications/apps.js';
 import { createDeepMock } from '../support/applications/create-deep-mock.js';
 
@@ -67,6 +70,33 @@ async function withService(service: LockService): Promise<Wallets> {
   attachLockService(wallets, service);
   return wallets;
 }
+
+describe('fence() in the recipe "Streaming an answer"', () => {
+  it('fences the conversation from a method that enters its lock again', async () => {
+    const fenced: unknown[] = [];
+    @Injectable()
+    class Messages {
+      async find(): Promise<string[]> {
+        await expect(fence({} as { withRepository: 0; query: 0 })).rejects.toThrow('needs an exclusive lock');
+        return [];
+      }
+
+      @Locked((id: number) => `conversation:${id}`, { reentrant: true })
+      async save(_id: number): Promise<void> {
+        await fence({} as { withRepository: 0; query: 0 });
+        fenced.push(LockService.current()?.key);
+      }
+    }
+    const providers = [
+      AnswersService,
+      { provide: MessagesRepository, useClass: Messages },
+      { provide: ModelClient, useValue: { stream: () => ['Good day'] } },
+    ];
+    const app = await startApp({ imports: [LockModule.forRoot({ backend: new TestingBackend() })], providers });
+    for await (const text of app.get(AnswersService).answer(7, 'Hello')) expect(text).toBe('Good day');
+    expect(fenced).toEqual(['conversation:7']);
+  });
+});
 
 describe('fence() with an object that it does not recognize', () => {
   it.each<[string, () => Promise<Wallets>]>([

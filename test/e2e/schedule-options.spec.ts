@@ -274,6 +274,21 @@ describe('a job on three replicas', () => {
     expect(await countHolders()).toBe(0);
   });
 
+  it.each([
+    ['uses up the ticks', true, []],
+    ['leaves the ticks to a worker with backgroundTasks: false', false, ['06:00', '06:01']],
+  ])('a replica whose job returns early %s', async (_, backgroundTasks, expected) => {
+    @Injectable()
+    class Reports {
+      @Cron(EACH_MINUTE)
+      @OnOneInstance()
+      async send(): Promise<void> {}
+    }
+    await start(Reports, undefined, { backgroundTasks });
+    await start(createJob(cron()));
+    await expectRuns(2, expected);
+  });
+
   it('a script with backgroundTasks: false takes no tick and no leadership, and writes nothing', async () => {
     const Reports = createJob(cron());
     @Injectable()

@@ -1,8 +1,8 @@
 import { setImmediate } from 'node:timers/promises';
 import { describe, expect, it, jest } from '@jest/globals';
-import type { ExecutionContext } from '@nestjs/common';
+import { All, Controller, type ExecutionContext, Injectable, UseInterceptors } from '@nestjs/common';
 import { APP_GUARD } from '@nestjs/core';
-import { LockService } from 'nestjs-locked';
+import { Locked, LockInterceptor, LockService } from 'nestjs-locked';
 import { BonusController } from '../../../docs/snippets/guide/bonus.controller.js';
 import { PayoutsService } from '../../../docs/snippets/guide/payouts.service.js';
 import { StatementsService } from '../../../docs/snippets/guide/statements.service.js';
@@ -11,6 +11,7 @@ import { WalletsRepository } from '../../../docs/snippets/guide/wallets.reposito
 import { WalletsService } from '../../../docs/snippets/guide/wallets.service.js';
 import { createRootModule } from '../../support/applications/create-root-module.js';
 import { withApplication } from '../../support/repository/documentation.js';
+import { Deferred } from '../../support/time/deferred.js';
 import { until } from '../../support/time/until.js';
 
 // testing.spec.ts runs the tests that the guide shows, and its job.
@@ -72,6 +73,53 @@ describe('docs/guide.md', () => {
       await app.get(WalletsRepository).setBalance(7, 100);
       const results = await Promise.all([payouts.chargeFee(7), payouts.payOut(7), payouts.payOut(7)]);
       expect(results).toEqual([undefined, 98, 0]);
+    });
+  });
+
+  it('keeps the limit of an inner semaphore that the outer method repeats as a second decorator', async () => {
+    const started: number[] = [];
+    const response = new Deferred();
+    @Injectable()
+    class Payments {
+      @Locked((id: number) => `wallet:${id}`)
+      @Locked('bank', { mode: { limit: 3 } })
+      async pay(id: number): Promise<void> {
+        await this.callBank(id);
+      }
+
+      @Locked('bank', { mode: { limit: 3 }, reentrant: true })
+      async callBank(id: number): Promise<void> {
+        started.push(id);
+        await response.promise;
+      }
+    }
+    await withApplication(createRootModule({ providers: [Payments] }), async (app) => {
+      const calls = [1, 1, 2, 2, 3, 3, 4].map((id) => app.get(Payments).pay(id));
+      await until('three calls run', () => started.length >= 3);
+      expect(started).toEqual([1, 2, 3]);
+      response.resolve();
+      await Promise.all(calls);
+    });
+  });
+
+  it('locks every write and no read of a controller with the option when', async () => {
+    @Controller()
+    @UseInterceptors(
+      LockInterceptor('wallet:7', {
+        when: (context) => !['GET', 'HEAD'].includes(context.switchToHttp().getRequest().method),
+      }),
+    )
+    class WalletController {
+      @All()
+      async handle(): Promise<void> {}
+    }
+    await withApplication(createRootModule({ controllers: [WalletController] }, { waitMs: 0 }), async (app) => {
+      const url = await app.getUrl();
+      const lock = await app.get(LockService).acquire('wallet:7');
+      const methods = ['GET', 'HEAD', 'POST', 'PUT', 'PATCH', 'DELETE'];
+      const responses = await Promise.all(methods.map((method) => fetch(url, { method })));
+      expect(responses.map(({ status }) => status)).toEqual([200, 200, 423, 423, 423, 423]);
+      await lock.release();
     });
   });
 });

@@ -33,10 +33,12 @@ export const GATE_ONLY_SERVER_SPECS = [
   'integration/redis/key-from-input-recipe.spec.ts',
   'integration/redis/moved-endpoint.spec.ts',
   'integration/redis/nestjs-locks-migration.spec.ts',
+  'integration/redis/one-job-per-customer-recipe.spec.ts',
   'integration/redis/quick-start.spec.ts',
   'integration/redis/set-nx-migration.spec.ts',
   'integration/redis/single-flight-recipe.spec.ts',
   'integration/redis/standalone-script-recipe.spec.ts',
+  'integration/redis/stream-an-answer-recipe.spec.ts',
   'integration/zookeeper/conformance.spec.ts',
   'integration/zookeeper/foreign-clients.spec.ts',
   // This one needs OpenSSL.

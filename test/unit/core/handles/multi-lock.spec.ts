@@ -261,6 +261,27 @@ describe('a call for several keys that waits for one of them', () => {
     expect(process.events.filter(({ type }) => type === 'acquire-failed' || type === 'aborted')).toEqual([]);
   });
 
+  it.each([
+    ['can be overtaken by a later call for the same keys', ['a', 'b'], false],
+    ['differs from a call for one key, which keeps its order', ['b'], true],
+  ])('%s', async (_, keys, isInOrder) => {
+    const world = new TestCluster();
+    const { locks } = world.process();
+    const payout = await locks.acquire('b');
+    const calls = [0, 1, 2, 3, 4, 5, 6, 7];
+    const started: number[] = [];
+    for (const call of calls) {
+      void locks.run(keys, () => {
+        started.push(call);
+        return world.after(100);
+      });
+      await world.clock.advance(300);
+      if (call === 4) await payout.release();
+    }
+    await world.clock.advance(10_000);
+    expect([started.toSorted(), started.join() === calls.join()]).toEqual([calls, isInOrder]);
+  });
+
   it('outlasts a failure of the backend while it takes the others again', async () => {
     const world = new TestCluster();
     const payout = await world.process().locks.acquire('b');

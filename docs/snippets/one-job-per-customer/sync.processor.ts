@@ -1,0 +1,42 @@
+import { Processor, WorkerHost } from '@nestjs/bullmq';
+import { type BeforeApplicationShutdown, Logger } from '@nestjs/common';
+import { DelayedError, type Job } from 'bullmq';
+import { LockBackendError, LockNotAcquiredError, LockService } from 'nestjs-locked';
+import { CustomersService } from './customers.service.js';
+
+@Processor('sync', { concurrency: 10 })
+export class SyncProcessor extends WorkerHost implements BeforeApplicationShutdown {
+  private readonly logger = new Logger(SyncProcessor.name);
+
+  constructor(
+    private readonly locks: LockService,
+    private readonly customers: CustomersService,
+  ) {
+    super();
+  }
+
+  async process(job: Job<{ customerId: number }>, token?: string) {
+    const { customerId } = job.data;
+    let started = false;
+    try {
+      return await this.locks.run(`customer:${customerId}`, { waitMs: 0 }, () => {
+        started = true;
+        return this.customers.sync(customerId);
+      });
+    } catch (error) {
+      const isBusy = error instanceof LockNotAcquiredError;
+      const isOutage = error instanceof LockBackendError;
+      if (started || !(isBusy || isOutage)) throw error;
+      if (isOutage) this.logger.warn(`Delaying job ${job.id}. ${error.message}`);
+
+      // The delay is random, so that the jobs of a customer do not all return together.
+      const delayMs = 500 + Math.round(Math.random() * 1_000);
+      await job.moveToDelayed(Date.now() + delayMs, token);
+      throw new DelayedError();
+    }
+  }
+
+  beforeApplicationShutdown() {
+    return this.worker.close();
+  }
+}

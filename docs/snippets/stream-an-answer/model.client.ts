@@ -1,0 +1,4 @@
+/** Stands for the client of a language model. */
+export abstract class ModelClient {
+  abstract stream(messages: string[], signal?: AbortSignal): AsyncIterable<string>;
+}
