@@ -80,18 +80,22 @@ async function runWithAbortableWait(
 export function runAsObservable(invocation: Invocation, body: Body): Observable<unknown> {
   return new Observable((subscriber) => {
     const waitController = new AbortController();
-    const deferredBody: Body = (getScope) =>
-      defer(() => {
-        const result = body(getScope) as Observable<unknown> | Promise<unknown>;
-        getScope().holdUntilSettled(result);
-        return result;
-      });
-    runAsPromise(invocation, deferredBody, waitController).then(
+    runAsPromise(invocation, deferBody(body), waitController).then(
       (result) => void toObservable(result).subscribe(subscriber),
       (error: unknown) => subscriber.error(error),
     );
     return () => waitController.abort();
   });
+}
+
+/** Delays `body` until the subscription, so that the subscriber misses no value of a Subject. */
+function deferBody(body: Body): Body {
+  return (getScope) =>
+    defer(() => {
+      const result = body(getScope) as Observable<unknown> | Promise<unknown>;
+      getScope().holdUntilSettled(result);
+      return result;
+    });
 }
 
 /** The functions with which `acquireBeforeSubscription` starts the calls of `@Sse` methods. */
@@ -100,12 +104,13 @@ const startersByObservable = new WeakMap<object, () => Promise<unknown>>();
 /** Works like `runAsObservable`. If the call has a client, `acquireBeforeSubscription` accepts its result. */
 function runAsEventStream(invocation: Invocation, body: Body): Observable<unknown> {
   const events = runAsObservable(invocation, body);
-  if (invocation.client) startersByObservable.set(events, () => runAsPromise(invocation, body).then(toObservable));
+  if (invocation.client)
+    startersByObservable.set(events, () => runAsPromise(invocation, deferBody(body)).then(toObservable));
   return events;
 }
 
 /**
- * Takes the Observable that `@Locked` has returned for an `@Sse` method, and starts its call without a subscription.
+ * Takes the Observable that `@Locked` has returned for an `@Sse` method, and acquires its lock without a subscription.
  * Returns a promise of the events, as for an async method. Any other value is returned unchanged, such as an Observable
  * that another decorator has derived from it.
  */

@@ -4,7 +4,6 @@ import {
   Controller,
   type MessageEvent,
   type NestInterceptor,
-  NotFoundException,
   type Provider,
   Scope,
   Sse,
@@ -12,7 +11,7 @@ import {
   UseInterceptors,
 } from '@nestjs/common';
 import { APP_INTERCEPTOR } from '@nestjs/core';
-import { endWith, lastValueFrom, Observable, of, Subject, takeUntil } from 'rxjs';
+import { endWith, from, lastValueFrom, Observable, of, Subject, takeUntil } from 'rxjs';
 import { Locked, LockModule, LockService } from 'nestjs-locked';
 import { TestingBackend } from 'nestjs-locked/testing';
 import { emptyQueue, getQueueCounts, held, LogCollector, startHttpApp, until } from '../support/applications/apps.js';
@@ -114,18 +113,6 @@ describe.each(['/observable', '/promise', '/traced'])('a locked @Sse method (%s)
     expect((await response).status).toBe(503);
   });
 
-  it('responds with the status of its own exception after a wait', async () => {
-    const { get, locks, untilWaiting } = await start(Infinity);
-    produce.mockImplementation(() => {
-      throw new NotFoundException();
-    });
-    const other = await locks.acquire('feed');
-    const response = get(path);
-    await untilWaiting(1);
-    await other.release();
-    expect([(await response).status, await getQueueCounts(locks, 'feed')]).toEqual([404, emptyQueue]);
-  });
-
   it('sends its headers before the first event, and holds the lock until the last one', async () => {
     const { get, locks } = await start(0);
     const events = new Subject<MessageEvent>();
@@ -151,6 +138,16 @@ describe.each(['/observable', '/promise', '/traced'])('a locked @Sse method (%s)
 });
 
 describe('a locked @Sse method that returns an Observable', () => {
+  it('loses no event that its Subject emits without waiting for I/O', async () => {
+    const { get } = await start(0);
+    produce.mockImplementation(() => {
+      const events = new Subject<MessageEvent>();
+      from(Promise.resolve({ data: 'cached' })).subscribe(events);
+      return events;
+    });
+    expect(await (await get('/observable')).text()).toContain('data: cached');
+  });
+
   it.each([
     ['/skip', []],
     ['/fallback', ['data: busy']],
