@@ -95,7 +95,7 @@ describe('the page', () => {
     await page.locator('#keys').getByRole('row', { name: 'pool' }).getByRole('button').click();
     expect(await page.locator('#keys .badge').allTextContents()).toEqual(['1+ holders', '3 holders']);
     expect(await page.locator('#queue').textContent()).toContain('3 holders, 0 callers waiting.');
-    await page.getByRole('dialog').getByText('The other holders keep the key').waitFor();
+    await page.getByRole('dialog').getByText('Its slot goes to the next caller').waitFor();
     await page.getByRole('button', { name: 'Free the key', exact: true }).click();
     await page.getByText('The holder was removed. Others remain.').waitFor();
     expect(consoleProblems).toEqual([]);

@@ -479,9 +479,9 @@ async function askToRelease({ claim, key, service }) {
 }
 
 /** Says what becomes of the key if this holder is removed. */
-function describeRelease({ claims, holderCount, waiters }, holder) {
+function describeRelease({ claims, holderCount, isShared, waiters }, holder) {
   if (claims.some((caller) => caller !== holder && caller.reservation !== undefined)) return 'The key stays reserved';
-  if (holderCount > 1) return 'The other holders keep the key';
+  if (holderCount > 1) return isShared ? 'The other holders keep the key' : 'Its slot goes to the next caller';
   return waiters > 0 ? 'The next one gets the key at once' : 'The key becomes free';
 }
 

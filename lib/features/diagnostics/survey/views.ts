@@ -78,8 +78,11 @@ export function buildVerdict(scanners: readonly LockScanner[]): Verdict {
   };
 }
 
+/** A busy key is normal, unless it has refused all calls of an operation. */
 function hasFailedCalls({ snapshot }: LockScanner): boolean {
-  return snapshot.operations.some(({ totals }) => FAILURE_OUTCOMES.some((outcome) => totals[outcome] > 0));
+  return snapshot.operations.some(
+    ({ totals }) => (totals.busy > 0 && totals.ran === 0) || FAILURE_OUTCOMES.some((outcome) => totals[outcome] > 0),
+  );
 }
 
 /** Returns one row for each operation, the worst first. */

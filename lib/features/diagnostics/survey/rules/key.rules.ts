@@ -159,7 +159,8 @@ function getRemedy({ mayHang, queue, reported: holder }: BlockingHold, isSlow: b
   if (holder?.hasBody === false)
     return 'If its code has ended, a release is missing: use `run()` or `await using`. Free the key to let the next caller go on.';
   const leaderText = holder === undefined ? ' A leader may hold its key for ever.' : '';
-  const result = queue.holderCount > 1 ? 'the other holders keep it, and' : 'the next caller gets it, but';
+  const result =
+    queue.isShared && queue.holderCount > 1 ? 'the other holders keep it, and' : 'the next caller gets it, but';
   return (
     'Look for what it waits for, such as a request without a timeout. Free the key only if it hangs: ' +
     `${result} the code of this one is not stopped.${leaderText}`

@@ -352,9 +352,12 @@ describe('the diagnosis', () => {
     expect(ofReservation).toMatchObject({ isHanging: false, remedy: expect.stringContaining('is reserved') });
   });
 
-  it('does not promise the key to the next caller if it has other holders', () => {
-    const [finding] = diagnose(refusing(holding(), { holderCount: 2, isShared: true }, timedOut(0)));
-    expect(finding?.remedy).toContain('the other holders keep it');
+  it.each([
+    ['a read lock', 'the other holders keep it', true],
+    ['a semaphore', 'the next caller gets it', false],
+  ])('says of the release of one holder of %s that %s', (_mode, text, isShared) => {
+    const [finding] = diagnose(refusing(holding(), { holderCount: 2, isShared }, timedOut(0)));
+    expect(finding?.remedy).toContain(text);
   });
 
   it('names a leader that has lost its lock and keeps its key, although no call waits', () => {

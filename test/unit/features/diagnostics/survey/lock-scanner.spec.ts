@@ -113,7 +113,12 @@ describe('the view model', () => {
 
   it.each([
     ['No urgent problem', 'a forced release', calls('lost', 'a', 1, { reason: 'forced' })],
-    ['Nothing is wrong', 'refusals behind short holds', calls('busy', 'a', 25)],
+    ['No urgent problem', 'all calls of a method were refused', calls('busy', 'a', 25)],
+    [
+      'Nothing is wrong',
+      'refusals behind short holds',
+      { operations: [{ name: 'A.b', counts: { ran: [9], busy: [25] }, failures: [] }] },
+    ],
   ])('says "%s" after %s', async (text, _name, facts) => {
     await report(facts);
     expect(await viewAfter(0)).toMatchObject({ state: 'ok', headline: `${text}. 0 keys locked.`, findings: [] });
@@ -125,7 +130,7 @@ describe('the view model', () => {
     });
     await locks.acquire('a');
     await report(calls('busy', 'a', 1));
-    expect(await viewAfter(0)).toMatchObject({ headline: 'Nothing is wrong. 1 key locked.', keys: { matching: 1 } });
+    expect(await viewAfter(0)).toMatchObject({ headline: 'No urgent problem. 1 key locked.', keys: { matching: 1 } });
   });
 
   it('counts the callers of the selected key that came after the scan, and the rows that it leaves out', async () => {
