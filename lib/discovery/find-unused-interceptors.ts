@@ -1,7 +1,6 @@
 import { MetadataScanner, type ModulesContainer } from '@nestjs/core';
 import { findInterceptorDeclaration, isLockInterceptor } from '../interceptors/lock-interceptor.util.js';
 import { isGeneratedFrom } from '../interop/contract-routers.adapter.js';
-import { isEventListener } from '../interop/event-emitter.adapter.js';
 import { isFieldResolver, isRootResolver, skipsFieldInterceptors } from '../interop/graphql.adapter.js';
 import { isMessageHandler } from '../interop/microservices.adapter.js';
 import { getInterceptors, isRoute } from '../interop/nest-core.adapter.js';
@@ -34,11 +33,9 @@ function findUnlockedMethods(
     isIntercepted(modules, type, candidate.method) || methods.some((route) => isGeneratedFrom(route, candidate));
   const classLocks = getInterceptors(type).flatMap((each) => findInterceptorDeclaration(each) ?? []);
   if (classLocks.length > 0 && !methods.some(isHandler)) return new MetadataScanner().getAllMethodNames(prototype);
-  // The other methods of a class with handlers may be their helpers, and `when` may exclude any method on purpose.
+  // A method without decorators is taken for a helper of the handlers, and `when` may exclude any method on purpose.
   const reliesOnClass = (method: object): boolean =>
-    classLocks.some(({ isConditional }) => !isConditional) &&
-    (isFieldResolver(method) || isEventListener(method)) &&
-    getLockDeclarations(method).length === 0;
+    classLocks.some(({ isConditional }) => !isConditional) && getLockDeclarations(method).length === 0;
   return methods
     .filter(({ method }) => getInterceptors(method).some(isLockInterceptor) || reliesOnClass(method))
     .filter((method) => !isHandler(method))

@@ -24,8 +24,9 @@ export function getOriginalContext(context: ExecutionContext, next: CallHandler)
   return recorded.find((original) => original !== undefined) ?? context;
 }
 
-/** Returns objects that belong to only one request. The context of a unit test may have no arguments. */
-function getRequestObjects(context: Partial<ExecutionContext>, next: CallHandler): object[] {
-  const args = context.getArgs?.<unknown[]>();
-  return Array.isArray(args) ? [next, args] : [next];
+/** Returns objects that belong to only one request. A unit test may pass incomplete arguments. */
+function getRequestObjects(context: Partial<ExecutionContext> | undefined, next: CallHandler | undefined): object[] {
+  // A GqlExecutionContext hides the list of arguments. The fourth one, `info`, is created for each call of a resolver.
+  const args: unknown = context?.getType?.<string>() === 'graphql' ? context.getArgByIndex?.(3) : context?.getArgs?.();
+  return [next, args].filter((value) => typeof value === 'object' && value !== null);
 }

@@ -27,7 +27,19 @@ import {
 import { DiscoveryService, ModulesContainer } from '@nestjs/core';
 import { ExecutionContextHost } from '@nestjs/core/helpers/execution-context-host.js';
 import { GqlExecutionContext } from '@nestjs/graphql';
-import { concatWith, lastValueFrom, map, Observable, of, retry, Subject, takeUntil, timeout, toArray } from 'rxjs';
+import {
+  concatWith,
+  EMPTY,
+  lastValueFrom,
+  map,
+  Observable,
+  of,
+  retry,
+  Subject,
+  takeUntil,
+  timeout,
+  toArray,
+} from 'rxjs';
 import { LockConfigError, LockInterceptor, LockModule, LockService } from 'nestjs-locked';
 import {
   flushEventLoop,
@@ -452,6 +464,15 @@ describe.each<[string, (context: ExecutionContext, next: CallHandler) => [Execut
     expect([work.entryCount, holders]).toEqual([1, 1]);
     await until(async () => (await getQueueCounts(locks, 'wallet')).holders === 0);
   });
+});
+
+it('an override of intercept can be called with the incomplete arguments of a unit test', () => {
+  class WalletLock extends LockInterceptor('wallet') {
+    override intercept(): Observable<never> {
+      return EMPTY;
+    }
+  }
+  expect(new WalletLock().intercept()).toBe(EMPTY);
 });
 
 describe('the option when', () => {

@@ -78,7 +78,7 @@ describe('the warning about a LockInterceptor that Nest does not call', () => {
     expect(reported).toEqual(['Deposits.settle', 'Chat.handleConnection']);
   });
 
-  it('names a listener in a locked controller, unless it has @Locked', async () => {
+  it('names the listeners and jobs in a locked controller, unless they have @Locked', async () => {
     @Controller()
     @UseInterceptors(WalletLock)
     class Deposits {
@@ -90,11 +90,14 @@ describe('the warning about a LockInterceptor that Nest does not call', () => {
       @OnEvent('paid')
       async onPaid(): Promise<void> {}
 
+      @Cron('0 3 * * *')
+      async settle(): Promise<void> {}
+
       @OnEvent('refunded')
       @Locked('wallet')
       async onRefunded(): Promise<void> {}
     }
-    expect((await start({ controllers: [Deposits] })).reported).toEqual(['Deposits.onPaid']);
+    expect((await start({ controllers: [Deposits] })).reported).toEqual(['Deposits.onPaid', 'Deposits.settle']);
   });
 
   it('is not logged for a global interceptor', async () => {
