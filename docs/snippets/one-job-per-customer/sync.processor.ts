@@ -17,9 +17,10 @@ export class SyncProcessor extends WorkerHost implements BeforeApplicationShutdo
 
   async process(job: Job<{ customerId: number }>, token?: string) {
     const { customerId } = job.data;
+    const options = { waitMs: 0, operation: 'SyncProcessor.process' };
     let started = false;
     try {
-      return await this.locks.run(`customer:${customerId}`, { waitMs: 0 }, () => {
+      return await this.locks.run(`customer:${customerId}`, options, () => {
         started = true;
         return this.customers.sync(customerId);
       });

@@ -1,4 +1,4 @@
-import { Injectable } from '@nestjs/common';
+import { Injectable, Logger } from '@nestjs/common';
 import { Locked } from 'nestjs-locked';
 import { MessagesRepository } from './messages.repository.js';
 import { ModelClient } from './model.client.js';
@@ -7,6 +7,8 @@ const getSignal = (_id: number, _question: string, signal?: AbortSignal) => sign
 
 @Injectable()
 export class AnswersService {
+  private readonly logger = new Logger(AnswersService.name);
+
   constructor(
     private readonly messages: MessagesRepository,
     private readonly model: ModelClient,
@@ -21,6 +23,12 @@ export class AnswersService {
       answer += text;
       yield text;
     }
-    await this.messages.save(id, [...history, answer]);
+    try {
+      await this.messages.save(id, [...history, answer]);
+    } catch (error) {
+      // Nest logs no error after the client has left.
+      this.logger.error(error);
+      throw error;
+    }
   }
 }

@@ -6,6 +6,7 @@ import { NestFactory } from '@nestjs/core';
 import { ExpressAdapter } from '@nestjs/platform-express';
 import { FastifyAdapter } from '@nestjs/platform-fastify';
 import { type LockModuleOptions, LockService } from 'nestjs-locked';
+import { MemoryBackend } from 'nestjs-locked/memory';
 import { RedisBackend } from 'nestjs-locked/redis';
 import { AnswersController } from '../../../docs/snippets/stream-an-answer/answers.controller.js';
 import { AnswersService } from '../../../docs/snippets/stream-an-answer/answers.service.js';
@@ -110,7 +111,8 @@ describe.each([
   });
 
   it('responds with 423 if the provider stays busy, and frees the conversation', async () => {
-    const impatient = await start({ waitMs: 50 });
+    const impatient = await start({ backend: new MemoryBackend(), waitMs: 50 });
+    locks = impatient.get(LockService);
     const lock = await locks.acquire('model-provider');
     expect((await ask(impatient)).status).toBe(423);
     await lock.release();
@@ -118,7 +120,11 @@ describe.each([
   });
 
   it('reports a busy key as an error event if the route has an interceptor', async () => {
-    const intercepted = await start({ waitMs: 50 }, { intercept: (_context, next) => next.handle() });
+    const intercepted = await start(
+      { backend: new MemoryBackend(), waitMs: 50 },
+      { intercept: (_context, next) => next.handle() },
+    );
+    locks = intercepted.get(LockService);
     const lock = await locks.acquire('model-provider');
     expect(await ask(intercepted)).toEqual({ status: 200, text: '', hasErrorEvent: true });
     await lock.release();
@@ -180,6 +186,17 @@ describe.each([
     chat.failAt = step;
     expect(await ask(first)).toEqual(expected);
     await expectFreeKeys();
+  });
+
+  it('logs a save that fails after the client has left', async () => {
+    const error = new Error('The database is down');
+    const save = jest
+      .spyOn(chat, 'save')
+      .mockImplementation(() => chat.resumed.promise.then(() => Promise.reject(error)));
+    await askAndLeave(() => save.mock.calls.length === 1);
+    chat.resumed.resolve();
+    await locks.run('conversation:7', () => undefined);
+    expect(log.errors).toEqual([error]);
   });
 
   it('sends an empty answer', async () => {
