@@ -37,14 +37,15 @@ export class Subprocess<Request extends object> {
 
 /** Replies to the requests of the parent process, and ends this process with its parent. */
 export function serveRequests<Request>(handle: (request: Request) => Promise<unknown>): void {
-  process.on('message', async (request: Request) => {
+  const respond = async (request: Request): Promise<void> => {
     const reply: Reply = await handle(request).then(
       (result) => ({ result }),
       // Not the whole error, because that of a command has its arguments, and they may be a password.
       (error: Error) => ({ error: error.stack ?? error.message }),
     );
     process.send!(reply);
-  });
+  };
+  process.on('message', (request: Request) => void respond(request));
   // All locks and connections end with the process.
   process.on('disconnect', () => process.exit());
 }

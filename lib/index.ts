@@ -12,7 +12,6 @@ export { LockErrorFilter } from './filters/lock-error.filter.js';
 export type { LockInterceptorOptions } from './interceptors/lock-interceptor-options.interface.js';
 export { LockInterceptor } from './interceptors/lock.interceptor.js';
 export { getLockServiceToken } from './get-lock-service-token.util.js';
-export { getLockedMetadata, type LockedMetadata } from './invocation/locked-metadata.util.js';
 export type { LockBusyContext, LockedOptions, LockSignal } from './invocation/locked-options.interface.js';
 export type { LockModuleExtras, LockModuleOptions, LockOptionsFactory } from './lock-module-options.interface.js';
 export { LOCK_MODULE_OPTIONS } from './lock.constants.js';

@@ -6,7 +6,7 @@ const steps = [
   ['compiling the package', 'tsc -p tsconfig.build.json --checkers 1'],
   ['bundling the package', 'rollup --config --silent'],
 ];
-if (process.argv[2] === 'demos') steps.push(['compiling the demos', 'tsc -p demo/tsconfig.json --checkers 1']);
+if (process.argv[2] === 'demos') steps.push(['compiling the demos', 'tsc -p demo/tsconfig.build.json --checkers 1']);
 
 for (const [title, command] of steps) {
   const { isSuccess } = await runStep(`build: ${title}`, command);

@@ -1,3 +1,4 @@
+import { NestFactory } from '@nestjs/core';
 import { context, metrics, trace } from '@opentelemetry/api';
 import { AsyncLocalStorageContextManager } from '@opentelemetry/context-async-hooks';
 import { MeterProvider } from '@opentelemetry/sdk-metrics';
@@ -7,7 +8,7 @@ import type { LockBackend } from 'nestjs-locked/backend';
 import { LockManager } from 'nestjs-locked';
 import { SqliteBackend } from 'nestjs-locked/sqlite';
 import { MemoryBackend } from 'nestjs-locked/memory';
-import { observeLocks } from 'nestjs-locked/opentelemetry';
+import { LockTelemetryModule } from 'nestjs-locked/opentelemetry';
 import { RedisBackend } from 'nestjs-locked/redis';
 import { COMMAND_TIMEOUT_MS, type Open, WAIT_TIMEOUT_MS, type Run } from './contender.js';
 import { createBackend } from './create-backend.js';
@@ -36,11 +37,11 @@ function redis(url: string): RedisBackend {
   return new RedisBackend({ url, commandTimeoutMs: COMMAND_TIMEOUT_MS });
 }
 
-function runObserved(): Run {
+async function runObserved(): Promise<Run> {
   // Nothing is exported, because that cost depends on the exporter.
   const reader = new PrometheusExporter({ preventServerStart: true });
   metrics.setGlobalMeterProvider(new MeterProvider({ readers: [reader] }));
-  observeLocks();
+  await NestFactory.createApplicationContext(LockTelemetryModule.forRoot(), { logger: false });
   return runOn(new MemoryBackend());
 }
 

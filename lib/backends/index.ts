@@ -1,7 +1,5 @@
 // The entry point `nestjs-locked/backend`, for authors of backends and stores. Applications import a ready-made backend
 // from its own entry point instead, such as `nestjs-locked/postgres`.
-export type { TimerHandle, Clock, Random } from '../utils/clock.js';
-export { decideReservation, type ReservationDecision } from '../core/contract/decide-reservation.js';
 export type {
   MaybePromise,
   BackendClaim,
@@ -16,16 +14,12 @@ export type {
   WaitingStatus,
   WithdrawResult,
 } from '../core/contract/lock-backend.interface.js';
-export { countHolders } from '../core/contract/lock-mode.js';
 export {
-  MAX_RECORD_BYTES,
   type RecordContent,
   type RecordStore,
   type RecordWriteResult,
   type StoredRecord,
 } from '../core/contract/record-store.interface.js';
-export { ResponseTimeouts } from '../utils/response-timeouts.js';
 export { NotSentError } from '../errors/not-sent.error.js';
 export { CasBackend, type CasBackendOptions } from './cas/cas.backend.js';
 export type { CasEdit, CasStore, CasWrite, Version, VersionedValue, WriteResult } from './cas/cas-store.interface.js';
-export { MemoryStore } from './cas/memory.store.js';

@@ -25,4 +25,3 @@ export type {
   ReserveOptions,
   ReserveResult,
 } from './api/reservation.interface.js';
-export type { LockTrace } from './runtime/tracing.js';

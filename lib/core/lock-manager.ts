@@ -2,7 +2,7 @@ import { wrapBackendError } from '../errors/lock-backend.error.js';
 import { LockConfigError } from '../errors/lock-config.error.js';
 import { LockNotAcquiredError } from '../errors/lock-not-acquired.error.js';
 import { quote } from '../errors/messages.js';
-import { type Clock, type Random, systemClock, systemRandom } from '../utils/clock.js';
+import { type ClockDependencies, systemClock, systemRandom } from '../utils/clock.js';
 import { TransientMap } from '../utils/transient-map.js';
 import {
   assertOptionsObject,
@@ -44,6 +44,7 @@ import type {
   ReserveOptions,
   ReserveResult,
 } from './api/reservation.interface.js';
+import { resolveCallbackArguments } from './api/resolve-callback-arguments.js';
 import { assertNotInTransaction } from './api/assert-not-in-transaction.js';
 import { getClaimName, type LockBackend } from './contract/lock-backend.interface.js';
 import { createInternals } from './create-internals.js';
@@ -91,8 +92,10 @@ export class LockManager {
   /** The local queue of each key in use. A queue adds itself to this map, and removes itself when it is empty. */
   private readonly queues = new TransientMap<string, LocalQueue>();
 
-  /** @param dependencies Replaces the clock and the random numbers, for tests and simulations. */
-  constructor(options: LockManagerOptions, dependencies: { readonly clock?: Clock; readonly random?: Random } = {}) {
+  constructor(options: LockManagerOptions);
+  /** @internal The simulation replaces the clock and the random numbers. */
+  constructor(options: LockManagerOptions, dependencies: ClockDependencies);
+  constructor(options: LockManagerOptions, dependencies: ClockDependencies = {}) {
     const { clock = systemClock, random = systemRandom } = dependencies;
     this.options = resolveManagerOptions(options);
     const { backend } = options;
@@ -186,16 +189,12 @@ export class LockManager {
   run<T>(keys: LockKeys, body: Body<T>): Promise<T>;
   run<T>(keys: LockKeys, options: RunOptions & ForeignOptions, body: Body<T>): Promise<T>;
   run<T>(keys: LockKeys, optionsOrBody: RunOptions | Body<T> | undefined, maybeBody?: Body<T>): Promise<T> {
-    const body = typeof optionsOrBody === 'function' ? optionsOrBody : maybeBody;
-    const options = typeof optionsOrBody === 'function' || optionsOrBody === undefined ? NO_OPTIONS : optionsOrBody;
     try {
-      if (typeof body !== 'function') throw new LockConfigError('run(key, options, body): body must be a function');
-      if (body !== maybeBody && maybeBody !== undefined)
-        throw new LockConfigError('run(key, options, body): the options must come before the body');
+      const { options = NO_OPTIONS, body } = resolveCallbackArguments('run', optionsOrBody, maybeBody);
       const request = this.resolveRunOptions(options);
       return this.acquireAndRun(normalizeKeys(keys), request, body);
     } catch (error) {
-      return Promise.reject(TrackedCall.withoutRequest(this.runtime, options).reject(error));
+      return Promise.reject(TrackedCall.withoutRequest(this.runtime, optionsOrBody).reject(error));
     }
   }
 
@@ -220,8 +219,15 @@ export class LockManager {
    * @throws the error of `body`.
    * @throws LockConfigError if the key or an option is invalid.
    */
-  async runAsLeader(key: string, body: (lock: Lock) => unknown, options: LeaderOptions = {}): Promise<void> {
-    await runAsLeader(this, this.runtime, key, body, options);
+  runAsLeader(key: string, body: Body<unknown>): Promise<void>;
+  runAsLeader(key: string, options: LeaderOptions, body: Body<unknown>): Promise<void>;
+  async runAsLeader(
+    key: string,
+    optionsOrBody: LeaderOptions | Body<unknown>,
+    maybeBody?: Body<unknown>,
+  ): Promise<void> {
+    const { options = NO_OPTIONS, body } = resolveCallbackArguments('runAsLeader', optionsOrBody, maybeBody);
+    await runAsLeader(this, this.runtime, key, options, body);
   }
 
   /**
@@ -313,10 +319,9 @@ export class LockManager {
   runWithReservation<T>(targets: ReservationTargets, options: ReservationRunOptions, body: Body<T>): Promise<T>;
   runWithReservation<T>(
     targets: ReservationTargets,
-    optionsOrBody: ReservationRunOptions | Body<T> = NO_OPTIONS,
+    optionsOrBody: ReservationRunOptions | Body<T>,
     body?: Body<T>,
   ): Promise<T> {
-    if (typeof optionsOrBody === 'function') return this.reservationRunner.run(targets, NO_OPTIONS, optionsOrBody);
     return this.reservationRunner.run(targets, optionsOrBody, body);
   }
 

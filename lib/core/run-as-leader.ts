@@ -34,8 +34,8 @@ export async function runAsLeader(
   locks: { run<T>(key: string, options: RunOptions, body: Body<T>): Promise<T> },
   runtime: Runtime,
   key: string,
-  body: Body<unknown>,
   options: LeaderOptions,
+  body: Body<unknown>,
 ): Promise<void> {
   validateOptions(options, LEADER_OPTION_RULES);
   const stop = new AbortController();

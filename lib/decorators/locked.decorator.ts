@@ -5,7 +5,7 @@ import { isEventListener } from '../interop/event-emitter.adapter.js';
 import { copyMethodMetadata, type Method } from '../interop/wrap-method.util.js';
 import { ClientConnection } from '../invocation/client-connection.js';
 import { injectLockService } from '../invocation/inject-lock-service.util.js';
-import { addLockDeclaration, type LockDeclaration } from '../invocation/locked-metadata.util.js';
+import { addLockDeclaration, type LockDeclaration } from '../invocation/lock-declaration.util.js';
 import type { LockBusyContext, LockedOptions, LockSignal, OnBusy } from '../invocation/locked-options.interface.js';
 import { type ResolvedLockedOptions, resolveLockedOptions } from '../invocation/resolve-invocation.js';
 import { selectResultHandler } from '../invocation/result-handlers.js';
@@ -109,7 +109,7 @@ export function Locked(key: unknown, options: LockedOptions<OnBusy, LockSignal> 
       isReentrant: declaredOptions.options.reentrant === true,
       configError: declaredOptions.configError,
     };
-    addLockDeclaration(target, declaration, { key, options, service });
+    addLockDeclaration(target, declaration);
     // Modify the descriptor in place, because `applyDecorators` ignores a returned descriptor.
     return Object.assign(descriptor!, { value: wrapper });
   };

@@ -6,7 +6,7 @@ import { isMessageHandler } from '../interop/microservices.adapter.js';
 import { getInterceptors, isRoute } from '../interop/nest-core.adapter.js';
 import type { ClassMethod } from '../interop/providers.util.js';
 import { isGatewayHandler } from '../interop/websockets.adapter.js';
-import { getLockDeclarations } from '../invocation/locked-metadata.util.js';
+import { getLockDeclarations } from '../invocation/lock-declaration.util.js';
 import type { DiscoveredClass } from './discovered-class.interface.js';
 
 /**

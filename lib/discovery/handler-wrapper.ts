@@ -1,4 +1,4 @@
-import { Inject, Injectable, type OnModuleInit, Scope, type Type } from '@nestjs/common';
+import { type OnModuleInit, Scope, type Type } from '@nestjs/common';
 import { ApplicationConfig, ModulesContainer } from '@nestjs/core';
 import { getHandlerWrappings, hasGlobalLockInterceptor } from '../interceptors/wrap-route-handlers.js';
 import type { MethodWrapping } from '../interop/method-wrapping.interface.js';
@@ -34,7 +34,6 @@ interface Target {
  *
  * A route is not defined on the new prototype, because that would change the order of the routes.
  */
-@Injectable()
 export class HandlerWrapper implements OnModuleInit {
   private readonly targets: readonly Target[];
   /** The classes whose singleton Nest has not created yet. */
@@ -43,8 +42,8 @@ export class HandlerWrapper implements OnModuleInit {
   private readonly insertedPrototypes = new WeakSet<object>();
 
   constructor(
-    @Inject(ModulesContainer) private readonly modules: ModulesContainer,
-    @Inject(ApplicationConfig) private readonly application: ApplicationConfig,
+    private readonly modules: ModulesContainer,
+    private readonly application: ApplicationConfig,
   ) {
     this.targets = this.findTargets();
     for (const target of this.targets) {

@@ -5,7 +5,7 @@ import { getEagerModules, getStaticInstances, isTransient } from '../interop/nes
 import { getDecoratedMethods, getInstanceWrappers } from '../interop/providers.util.js';
 import { type Method, unwrapMethod, walkPrototypeChain } from '../interop/wrap-method.util.js';
 import { hasLockService } from '../invocation/inject-lock-service.util.js';
-import { type DecoratorUsage, getLockDeclarations, type LockDeclaration } from '../invocation/locked-metadata.util.js';
+import { type DecoratorUsage, getLockDeclarations, type LockDeclaration } from '../invocation/lock-declaration.util.js';
 import type { LockService } from '../lock.service.js';
 import { detachEventHandlers } from './detach-event-handlers.js';
 import type { DiscoveredClass } from './discovered-class.interface.js';

@@ -14,7 +14,7 @@ import {
   getInstanceWrappers,
   getProviderClass,
 } from '../interop/providers.util.js';
-import type { DecoratorUsage } from '../invocation/locked-metadata.util.js';
+import type { DecoratorUsage } from '../invocation/lock-declaration.util.js';
 
 /** Returns an error for each method of a controller whose lock would not cover its work. */
 export function validateHandlers(modules: ModulesContainer, usages: readonly DecoratorUsage[]): string[] {

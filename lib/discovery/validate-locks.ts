@@ -11,7 +11,7 @@ import {
   getInjectionAdvice,
   hasLockService,
 } from '../invocation/inject-lock-service.util.js';
-import { type DecoratorUsage, getLockDeclarations } from '../invocation/locked-metadata.util.js';
+import { type DecoratorUsage, getLockDeclarations } from '../invocation/lock-declaration.util.js';
 import { isSameProvider } from '../utils/provider-map.js';
 import type { DiscoveredClass } from './discovered-class.interface.js';
 import { findUnusedInterceptors } from './find-unused-interceptors.js';

@@ -1,5 +1,5 @@
 import { walkPrototypeChain } from '../interop/wrap-method.util.js';
-import { getLockDeclarations, type LockDeclaration } from '../invocation/locked-metadata.util.js';
+import { getLockDeclarations, type LockDeclaration } from '../invocation/lock-declaration.util.js';
 
 /** Returns the declaration of a class or an instance that is a LockInterceptor, or extends one. */
 export function findInterceptorDeclaration(interceptor: object | undefined): LockDeclaration | undefined {

@@ -14,7 +14,7 @@ import { formatValue } from '../errors/messages.js';
 import { findGrpcCall, isGrpcStreamHandler } from '../interop/microservices.adapter.js';
 import { ClientConnection, isDisconnectError } from '../invocation/client-connection.js';
 import { injectLockService } from '../invocation/inject-lock-service.util.js';
-import { addLockDeclaration } from '../invocation/locked-metadata.util.js';
+import { addLockDeclaration } from '../invocation/lock-declaration.util.js';
 import { type Invocation, LOCKED_OPTION_RULES, resolveLockedOptions } from '../invocation/resolve-invocation.js';
 import { runAsObservable } from '../invocation/result-handlers.js';
 import type { StreamScope } from '../invocation/stream-scope.js';
@@ -141,20 +141,16 @@ export function LockInterceptor(
   const { prototype } = KeyedLockInterceptor;
   const method = prototype.intercept;
   const getLockService = injectLockService(prototype, service, operation);
-  addLockDeclaration(
-    prototype,
-    {
-      name: method.name,
-      operation,
-      method,
-      locksMethod: true,
-      isInterceptor: true,
-      isConditional: when !== undefined,
-      service,
-      configError,
-    },
-    { key, options, service },
-  );
+  addLockDeclaration(prototype, {
+    name: method.name,
+    operation,
+    method,
+    locksMethod: true,
+    isInterceptor: true,
+    isConditional: when !== undefined,
+    service,
+    configError,
+  });
   return mixin(KeyedLockInterceptor);
 }
 

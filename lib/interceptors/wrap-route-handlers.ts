@@ -8,7 +8,7 @@ import { getInterceptors, hasGlobalInterceptor, isSseHandler } from '../interop/
 import { type ClassMethod, getInstanceWrappers, getProviderClass } from '../interop/providers.util.js';
 import { isGateway } from '../interop/websockets.adapter.js';
 import { ClientConnection, isHttpRequest } from '../invocation/client-connection.js';
-import { getLockedMetadata } from '../invocation/locked-metadata.util.js';
+import { getLockDeclarations } from '../invocation/lock-declaration.util.js';
 import { acquireBeforeSubscription } from '../invocation/result-handlers.js';
 import { isRealObservable } from '../invocation/wrap-stream.js';
 import { isLockInterceptor } from './lock-interceptor.util.js';
@@ -45,7 +45,7 @@ export function getHandlerWrappings(
     const { name, method } = classMethod;
     const isCoveredByClass =
       hasInterceptor(type) || (hasGlobalLock && (isController || isGateway(modules, type) || isResolver(type, method)));
-    if (isSseHandler(method) && getLockedMetadata(method).length > 0)
+    if (isSseHandler(method) && getLockDeclarations(method).length > 0)
       wrappings.push({
         name,
         purpose: 'client',

@@ -1,7 +1,7 @@
 import { Logger } from '@nestjs/common';
 import { MemoryBackend } from '../backends/memory/memory.backend.js';
 import { isLock } from '../core/api/is-lock.js';
-import type { LockKeys, RunOptions } from '../core/api/lock-options.interface.js';
+import type { LeaderOptions, LockKeys, RunOptions } from '../core/api/lock-options.interface.js';
 import type { Body } from '../core/api/lock.interface.js';
 import { markAsTestDouble } from '../core/contract/test-double.js';
 import { LockManager } from '../core/lock-manager.js';
@@ -60,7 +60,8 @@ export class MockSubstitute extends LockManager {
   }
 
   /** Passes the call to the mock. If its `runAsLeader` is missing or does nothing, no leader is elected. */
-  override async runAsLeader(...args: Parameters<LockManager['runAsLeader']>): Promise<void> {
-    await this.mock.runAsLeader?.(...args);
+  override async runAsLeader(key: string, ...args: [Body<unknown>] | [LeaderOptions, Body<unknown>]): Promise<void> {
+    const [options, body] = args.length === 1 ? [{}, ...args] : args;
+    await this.mock.runAsLeader?.(key, options, body);
   }
 }

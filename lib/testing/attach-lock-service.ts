@@ -1,7 +1,7 @@
 import type { LockManager } from '../core/lock-manager.js';
 import { walkPrototypeChain } from '../interop/wrap-method.util.js';
 import { setLockService } from '../invocation/inject-lock-service.util.js';
-import { getLockDeclarations } from '../invocation/locked-metadata.util.js';
+import { getLockDeclarations } from '../invocation/lock-declaration.util.js';
 
 /**
  * Attaches a LockService to an instance that a test creates with `new`, and returns the instance. Without this call,

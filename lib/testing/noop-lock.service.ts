@@ -13,6 +13,7 @@ import type {
   ReserveOptions,
   ReserveResult,
 } from '../core/api/reservation.interface.js';
+import { resolveCallbackArguments } from '../core/api/resolve-callback-arguments.js';
 import type { LockBackend } from '../core/contract/lock-backend.interface.js';
 import { isTestDouble, markAsTestDouble } from '../core/contract/test-double.js';
 import { lockContextStorage } from '../core/handles/lock-context.js';
@@ -120,13 +121,10 @@ export class NoopLockService extends LockService {
   ): Promise<T>;
   override async runWithReservation<T>(
     targets: ReservationTargets,
-    optionsOrBody: ReservationRunOptions | Body<T> = {},
+    optionsOrBody: ReservationRunOptions | Body<T>,
     maybeBody?: Body<T>,
   ): Promise<T> {
-    const [options, body] = typeof optionsOrBody === 'function' ? [{}, optionsOrBody] : [optionsOrBody, maybeBody];
-    if (body === undefined) {
-      throw new LockConfigError('runWithReservation(reservation, options, body): body must be a function');
-    }
+    const { options = {}, body } = resolveCallbackArguments('runWithReservation', optionsOrBody, maybeBody);
     const run = resolveRun(targets, options);
     return this.run([...run.otherKeys, ...run.targets.map(({ key }) => key)], run.runOptions, body);
   }

@@ -34,7 +34,9 @@ export class TestingBackend extends MemoryBackend {
   /** The application's claims, held or waiting, by claim id. */
   private readonly claims = new Map<string, ObservedClaim>();
 
-  /** @param dependencies Lets a simulation replace the clock. */
+  constructor();
+  /** @internal The simulation replaces the clock. */
+  constructor(dependencies: { readonly clock?: Clock });
   constructor(private readonly dependencies: { readonly clock?: Clock } = {}) {
     validateOptions(dependencies, OPTION_RULES, 'TestingBackend');
     super({ ...dependencies, expires: true });

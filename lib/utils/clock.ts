@@ -4,8 +4,6 @@ import { setImmediate } from 'node:timers';
 /**
  * The clocks and timers of the machine. The core uses them only through this interface, so that a simulation can
  * replace them.
- *
- * @experimental A minor version may change this API.
  */
 export interface Clock {
   /** Returns the monotonic time in milliseconds. On Linux, this clock stops while the machine is suspended. */
@@ -27,11 +25,7 @@ export interface Clock {
   setImmediate(callback: () => void): void;
 }
 
-/**
- * A timer that was started with `Clock.setTimeout`.
- *
- * @experimental A minor version may change this API.
- */
+/** A timer that was started with `Clock.setTimeout`. */
 export interface TimerHandle {
   /** Cancels the timer. Does nothing if it has already fired. */
   cancel(): void;
@@ -98,16 +92,18 @@ export function toDate(time: number): Date {
   return new Date(time);
 }
 
-/**
- * A source of random values. The core uses it for all randomness, so that a simulation can reproduce a run.
- *
- * @experimental A minor version may change this API.
- */
+/** A source of random values. The core uses it for all randomness, so that a simulation can reproduce a run. */
 export interface Random {
   /** Returns a unique ID that no other process can guess. */
   id(): string;
   /** Returns a number that is at least 0 and less than 1. It is used for jitter. */
   fraction(): number;
+}
+
+/** Replacements for the system's clock and random numbers. */
+export interface ClockDependencies {
+  readonly clock?: Clock;
+  readonly random?: Random;
 }
 
 /** @internal */

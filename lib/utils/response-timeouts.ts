@@ -75,8 +75,6 @@ class ActiveTimeClock implements TimerClock {
  * the timeout fires. Use this class for every timeout of a request or a connection.
  *
  * Never use it for a lease, because a lease expires on the server whether or not this process runs.
- *
- * @experimental A minor version may change this API.
  */
 export class ResponseTimeouts {
   private readonly timers: TimerHeap;

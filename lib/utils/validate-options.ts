@@ -9,7 +9,12 @@ import { findForeignOptionAdvice } from './find-foreign-option-advice.js';
 export type OptionRule = readonly [
   expected: string,
   isValid: (value: unknown) => boolean,
-  details?: { readonly isRequired?: boolean; readonly advice?: string },
+  details?: {
+    readonly isRequired?: boolean;
+    /** Whether the option is not part of the public API, so that no message suggests it. */
+    readonly isInternal?: boolean;
+    readonly advice?: string;
+  },
 ];
 
 /** A rule for each option, so that the compiler reports an option that has none. */
@@ -22,7 +27,7 @@ export const NON_EMPTY_STRING_RULE: OptionRule = ['a string that is not empty', 
 export const ARRAY_RULE: OptionRule = ['an array', Array.isArray];
 export const COUNT_RULE: OptionRule = ['a whole number from 0', (value) => isIntegerInRange(value, 0)];
 export const MODULE_NAME_RULE: OptionRule = ['the name of a LockModule', isName];
-export const CLOCK_RULE: OptionRule = ['a Clock', (value) => hasMethod(value, 'now')];
+export const CLOCK_RULE: OptionRule = ['a Clock', (value) => hasMethod(value, 'now'), { isInternal: true }];
 
 export const MISSING_SETTING_ADVICE = 'Is a setting missing?';
 
@@ -99,8 +104,11 @@ export function validateOptions<Name extends string>(
   assertOptionsObject(options, subject);
   for (const name of Object.keys(options)) {
     if (Object.hasOwn(rules, name) || Reflect.get(options, name) === undefined) continue;
-    const names = Object.keys(rules);
-    const advice = findForeignOptionAdvice(name, names) ?? `The options are ${names.join(', ')}.`;
+    const names = Object.entries<OptionRule>(rules).flatMap(([known, [, , details]]) =>
+      details?.isInternal ? [] : known,
+    );
+    const choices = names.length === 0 ? 'It takes no options.' : `The options are ${names.join(', ')}.`;
+    const advice = findForeignOptionAdvice(name, names) ?? choices;
     throw createError(subject, `unknown option ${quote(name)}. ${advice}`);
   }
   for (const name in rules) {

@@ -294,6 +294,7 @@ describe('JobScheduler', () => {
     ['the schedule "61 * * * *" is invalid', { cron: '61 * * * *' }],
     ['the schedule "0 0 30 2 *" is invalid', { cron: '0 0 30 2 *' }],
     ['Invalid timezone', { ...EACH_TEN_SECONDS, timeZone: 'Europe/Atlantis' }],
+    ['the options must come before the callback', () => undefined],
     ['unknown option "key"', { ...EACH_TEN_SECONDS, key: 'other' }],
     ["there is no lock service 'other'", { ...EACH_TEN_SECONDS, service: 'other' }],
     ['is longer than 800 bytes', EACH_TEN_SECONDS, 'ä'.repeat(401)],

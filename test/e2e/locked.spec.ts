@@ -14,14 +14,7 @@ import {
   SetMetadata,
 } from '@nestjs/common';
 import { ApiOperation, ApiProperty, DocumentBuilder, SwaggerModule } from '@nestjs/swagger';
-import {
-  LockConfigError,
-  Locked,
-  getLockedMetadata,
-  LockModule,
-  LockReentrancyError,
-  LockService,
-} from 'nestjs-locked';
+import { LockConfigError, Locked, LockModule, LockReentrancyError, LockService } from 'nestjs-locked';
 import {
   flushEventLoop,
   emptyQueue,
@@ -199,7 +192,7 @@ describe('a key function', () => {
 });
 
 describe('a locked method', () => {
-  it('keeps its name, length and metadata, and describes its locks', () => {
+  it('keeps its name, length and metadata', () => {
     const key = (a: string): string => a;
     class Orders {
       @SetMetadata('above', 1)
@@ -213,11 +206,6 @@ describe('a locked method', () => {
     const { ship } = Orders.prototype;
     expect([ship.name, ship.length]).toEqual(['ship', 2]);
     expect([Reflect.getMetadata('above', ship), Reflect.getMetadata('below', ship)]).toEqual([1, 2]);
-    expect(getLockedMetadata(ship)).toEqual([
-      { key: 'inner', options: { service: 'other' }, service: 'other' },
-      { key, options: { waitMs: 5 }, service: 'default' },
-    ]);
-    expect(getLockedMetadata(() => undefined)).toEqual([]);
     expect(Object.getOwnPropertyDescriptor(Orders.prototype, 'ship')?.enumerable).toBe(false);
   });
 

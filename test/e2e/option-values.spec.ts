@@ -13,7 +13,8 @@ import {
   OnOneInstance,
   WithoutOverlapping,
 } from 'nestjs-locked';
-import { CasBackend, MemoryStore } from 'nestjs-locked/backend';
+import { CasBackend } from 'nestjs-locked/backend';
+import { MemoryStore } from '../support/backends/memory.store.js';
 import { basicAuth, LockDashboardModule, type LockDashboardOptions } from 'nestjs-locked/dashboard';
 import { EtcdBackend, type EtcdBackendOptions } from 'nestjs-locked/etcd';
 import { MemoryBackend } from 'nestjs-locked/memory';
@@ -28,7 +29,7 @@ import { fence, type MongoFenceOptions, type SqlFenceOptions } from 'nestjs-lock
 import { ZooKeeperBackend, type ZooKeeperBackendOptions } from 'nestjs-locked/zookeeper';
 import type { ForeignOptions } from '../../lib/core/api/lock-options.interface.js';
 import { NestLocksStore } from '../../lib/features/integrations/nestjs-locks/index.js';
-import { observeLocks } from '../../lib/features/integrations/opentelemetry/index.js';
+import { observeLocks } from '../../lib/features/integrations/opentelemetry/observe-locks.js';
 import { LockHealthIndicator } from '../../lib/features/integrations/terminus/index.js';
 import { describeBackendConformance } from '../../lib/testing/conformance/index.js';
 
@@ -179,6 +180,9 @@ describeOptions('MemoryBackend', (options: First<typeof MemoryBackend>) => new M
 describeOptions('TestingBackend', (options: First<typeof TestingBackend>) => new TestingBackend(options), {
   wrong: { clock: {} },
 });
+it.each([MemoryBackend, TestingBackend])('%p does not suggest the parameters of the simulation', (Backend) => {
+  expect(() => Reflect.construct(Backend, [{ leaseMs: 1 }])).toThrow('It takes no options.');
+});
 describeOptions('hold', (options: Parameters<TestingBackend['hold']>[1]) => new TestingBackend().hold('a', options), {
   wrong: { mode: { limit: 2, shared: true } },
 });
@@ -219,7 +223,7 @@ it.each([undefined, null, 'a', {}, { claim: '' }, { claim: 5 }])('forceRelease r
 );
 describeOptions(
   'runAsLeader',
-  (options: Argument<'runAsLeader', 2>) => createLocks().runAsLeader('a', () => undefined, options),
+  (options: Argument<'runAsLeader', 1>) => createLocks().runAsLeader('a', options, () => undefined),
   { wrong: { leaseMs: '5000', signal: {}, operation: 5 } },
 );
 

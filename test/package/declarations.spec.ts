@@ -18,3 +18,8 @@ it('the published declarations, without their comments', () => {
   const texts = files.map(([path, text]) => `// ${path}\n${text.replaceAll(/^ *\/\*\*.*?\*\/\n/gms, '')}`);
   expect(`\n${texts.join('\n')}`).toMatchSnapshot();
 });
+
+it('the published declarations have nothing that only the simulation passes', () => {
+  const files = [...readSourceFiles('dist')].filter(([, text]) => /\bdependencies\?:|\b(Clock|Random)\b/.test(text));
+  expect(files.map(([path]) => path)).toEqual([]);
+});

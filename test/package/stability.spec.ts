@@ -1,6 +1,7 @@
-import { posix } from 'node:path';
+import { readdirSync, readFileSync } from 'node:fs';
+import { join, posix } from 'node:path';
 import { expect, it } from '@jest/globals';
-import { readPackageJson, readSourceFiles } from '../support/repository/source.js';
+import { readPackageJson, readSourceFiles, ROOT } from '../support/repository/source.js';
 
 /** The entry points that a minor version may change. See docs/versions.md. */
 const EXPERIMENTAL = ['./backend', './conformance', './nestjs-locks', './shared-memory'];
@@ -46,3 +47,15 @@ it.each(entries)(
     expect(wrong.map(([name]) => name)).toEqual([]);
   },
 );
+
+it.each(entries)('a page for users names each class, function and constant of $subpath', ({ file }) => {
+  const pages = ['docs', 'docs/backends', 'docs/migration', 'docs/recipes'].flatMap((folder) =>
+    readdirSync(join(ROOT, folder))
+      .filter((name) => name.endsWith('.md') && name !== 'architecture.md')
+      .map((name) => readFileSync(join(ROOT, folder, name), 'utf8')),
+  );
+  const words = new Set(pages.join('\n').match(/\w+/g));
+  const types = new Set([...sources.values()].join('\n').match(/(?<=^export (?:type|interface) )\w+/gm));
+  const names = [...findDocstrings(sources.has(file) ? file : `features/${file}`).keys()];
+  expect(names.filter((name) => !types.has(name) && !words.has(name))).toEqual([]);
+});

@@ -14,15 +14,15 @@ import {
   type RunOptions,
 } from 'nestjs-locked';
 import type { CasBackendOptions } from 'nestjs-locked/backend';
-import type { EtcdBackendOptions, EtcdTls } from 'nestjs-locked/etcd';
+import type { EtcdBackendOptions, EtcdTlsOptions } from 'nestjs-locked/etcd';
 import type { MysqlBackendOptions } from 'nestjs-locked/mysql';
 import type { PostgresBackendOptions } from 'nestjs-locked/postgres';
-import type { SharedMemorySize } from 'nestjs-locked/shared-memory';
-import type { ConformanceSelection } from 'nestjs-locked/conformance';
+import type { SharedMemorySizeOptions } from 'nestjs-locked/shared-memory';
+import type { CaseSelectionOptions } from 'nestjs-locked/conformance';
 import type { LockDashboardExtras, LockDashboardOptions } from 'nestjs-locked/dashboard';
 import type { LockTelemetryOptions } from 'nestjs-locked/opentelemetry';
 import type { RedisBackendOptions } from 'nestjs-locked/redis';
-import type { LockPingCheckSettings } from 'nestjs-locked/terminus';
+import type { LockPingCheckOptions } from 'nestjs-locked/terminus';
 import type { MongoFenceOptions, SqlFenceOptions } from 'nestjs-locked/transactions';
 import type { ZooKeeperBackendOptions } from 'nestjs-locked/zookeeper';
 
@@ -57,10 +57,10 @@ export type Accepted = [
   None<Refusing<LockModuleExtras>>,
   None<Refusing<CasBackendOptions>>,
   None<Refusing<EtcdBackendOptions>>,
-  None<Refusing<EtcdTls>>,
+  None<Refusing<EtcdTlsOptions>>,
   None<Refusing<MysqlBackendOptions>>,
   None<Refusing<PostgresBackendOptions>>,
-  None<Refusing<SharedMemorySize>>,
+  None<Refusing<SharedMemorySizeOptions>>,
   None<Refusing<RedisBackendOptions>>,
   None<Refusing<ZooKeeperBackendOptions>>,
   None<Refusing<SqlFenceOptions>>,
@@ -68,6 +68,6 @@ export type Accepted = [
   None<Refusing<LockDashboardOptions>>,
   None<Refusing<LockDashboardExtras>>,
   None<Refusing<LockTelemetryOptions>>,
-  None<Refusing<LockPingCheckSettings>>,
-  None<Refusing<ConformanceSelection>>,
+  None<Refusing<LockPingCheckOptions>>,
+  None<Refusing<CaseSelectionOptions>>,
 ];

@@ -1,4 +1,4 @@
-import { type Clock, type Random } from '../../../lib/backends/index.js';
+import { type Clock, type Random } from '../../../lib/utils/clock.js';
 import { LockManager, type LockInfo } from '../../../lib/core/index.js';
 import { RedisBackend } from '../../../lib/backends/redis/index.js';
 import type { RedisTransport } from '../../../lib/backends/redis/redis-transport.interface.js';

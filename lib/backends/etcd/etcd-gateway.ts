@@ -13,13 +13,13 @@ import {
 } from '../cas/utils/classify-error.js';
 import { EtcdAuthToken } from './etcd-auth-token.js';
 import { EtcdResponseError, readResponse } from './etcd-response.js';
-import type { EtcdTls } from './etcd.options.js';
+import type { EtcdTlsOptions } from './etcd.options.js';
 
 /** The validated connection options for an etcd cluster. */
 export interface EtcdSettings {
   readonly endpoints: readonly URL[];
   readonly user: { readonly name: string; readonly password: string } | undefined;
-  readonly tls: EtcdTls | undefined;
+  readonly tls: EtcdTlsOptions | undefined;
   readonly timeoutMs: number;
 }
 

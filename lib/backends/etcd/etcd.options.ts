@@ -5,7 +5,7 @@ import type { ClockDriftOptions } from '../cas/cas.backend.js';
  * The TLS options of `EtcdBackend`, as for Node's `tls.connect`. `ca` is the certificate authority that signed the
  * server's certificate. `cert` and `key` are the client's certificate and private key.
  */
-export type EtcdTls = Pick<SecureContextOptions, 'ca' | 'cert' | 'key' | 'passphrase' | 'pfx'> & {
+export type EtcdTlsOptions = Pick<SecureContextOptions, 'ca' | 'cert' | 'key' | 'passphrase' | 'pfx'> & {
   readonly servername?: string | undefined;
   readonly rejectUnauthorized?: boolean | undefined;
 };
@@ -27,7 +27,7 @@ export interface EtcdBackendOptions extends ClockDriftOptions {
   /** The password of the etcd user. */
   readonly password?: string | undefined;
   /** The TLS options. They require `https://` URLs. By default, the backend trusts Node's certificate authorities. */
-  readonly tls?: EtcdTls | undefined;
+  readonly tls?: EtcdTlsOptions | undefined;
   /** How long the backend waits for a response, in milliseconds. A request that times out is retried. Default: 3000. */
   readonly commandTimeoutMs?: number | undefined;
 }

@@ -26,7 +26,7 @@ import { Watchers } from '../cas/utils/watchers.js';
 import { EtcdGateway } from './etcd-gateway.js';
 import { EtcdLeases } from './etcd-leases.js';
 import { EtcdWatch } from './etcd-watch.js';
-import type { EtcdBackendOptions, EtcdTls } from './etcd.options.js';
+import type { EtcdBackendOptions, EtcdTlsOptions } from './etcd.options.js';
 
 interface KeyValue {
   readonly key: string;
@@ -71,7 +71,7 @@ const PEM_RULE: OptionRule = [
   'a string, a Buffer or an array',
   (value) => typeof value === 'string' || ArrayBuffer.isView(value) || Array.isArray(value),
 ];
-const TLS_RULES: OptionRules<EtcdTls> = {
+const TLS_RULES: OptionRules<EtcdTlsOptions> = {
   ca: PEM_RULE,
   cert: PEM_RULE,
   key: PEM_RULE,

@@ -1,2 +1,2 @@
 export { EtcdBackend } from './etcd.backend.js';
-export type { EtcdBackendOptions, EtcdTls } from './etcd.options.js';
+export type { EtcdBackendOptions, EtcdTlsOptions } from './etcd.options.js';

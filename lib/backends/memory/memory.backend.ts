@@ -14,13 +14,19 @@ import type { RecordStore } from '../../core/contract/record-store.interface.js'
 import { SharingSet } from '../../core/contract/sharing-set.js';
 import { LockLostError } from '../../errors/lock-lost.error.js';
 import { type Clock, systemClock } from '../../utils/clock.js';
-import { BOOLEAN_RULE, CLOCK_RULE, type OptionRules, validateOptions } from '../../utils/validate-options.js';
+import { CLOCK_RULE, type OptionRules, validateOptions } from '../../utils/validate-options.js';
 import { ExpiringKeys } from './expiring-keys.js';
 import { MemoryRecords } from './memory-records.js';
 
-const OPTION_RULES: OptionRules<NonNullable<ConstructorParameters<typeof MemoryBackend>[0]>> = {
+interface MemoryDependencies {
+  readonly clock?: Clock;
+  /** Whether claims expire after their lease, as they do on a server. Default: false. */
+  readonly expires?: boolean;
+}
+
+const OPTION_RULES: OptionRules<MemoryDependencies> = {
   clock: CLOCK_RULE,
-  expires: BOOLEAN_RULE,
+  expires: ['true or false', (value) => typeof value === 'boolean', { isInternal: true }],
 };
 
 /** A claim or a reservation in a queue. */
@@ -74,11 +80,10 @@ export class MemoryBackend implements LockBackend {
   private readonly reservedKeys = new ExpiringKeys((key) => this.pruneQueue(key));
   private lastSequence = 0;
 
-  /**
-   * @param dependencies Settings for tests and simulations. `clock` replaces the system clock. With `expires: true`,
-   * claims expire after their lease, as they do on a server. By default, claims never expire.
-   */
-  constructor(dependencies: { readonly clock?: Clock; readonly expires?: boolean } = {}) {
+  constructor();
+  /** @internal For the simulation and for TestingBackend. */
+  constructor(dependencies: MemoryDependencies);
+  constructor(dependencies: MemoryDependencies = {}) {
     validateOptions(dependencies, OPTION_RULES, 'MemoryBackend');
     this.clock = dependencies.clock ?? systemClock;
     this.shouldExpire = dependencies.expires ?? false;

@@ -1,2 +1,2 @@
 export { RedisBackend } from './redis.backend.js';
-export type { RedisBackendOptions, RedisConnection } from './redis.options.js';
+export type { RedisBackendOptions, RedisConnectionOptions } from './redis.options.js';

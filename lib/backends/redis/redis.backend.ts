@@ -7,7 +7,7 @@ import type {
   ReservationResponse,
 } from '../../core/contract/lock-backend.interface.js';
 import type { RecordStore } from '../../core/contract/record-store.interface.js';
-import { type Clock, type Random, systemClock, systemRandom } from '../../utils/clock.js';
+import { type ClockDependencies, systemClock, systemRandom } from '../../utils/clock.js';
 import { ResponseTimeouts } from '../../utils/response-timeouts.js';
 import { CLUSTER_BUCKET_COUNT, getClusterBucketIndex } from './cluster-buckets.js';
 import { createIoredisDriver, loadIoredis } from './drivers/ioredis.driver.js';
@@ -19,10 +19,14 @@ import { RedisClaim } from './redis-claim.js';
 import { RedisRecords } from './redis-records.js';
 import { RedisRouter } from './redis-router.js';
 import type { RedisTransport, RedisTransportListeners } from './redis-transport.interface.js';
-import { isIoredis, resolveOptions, type RedisBackendOptions, type RedisConnection } from './redis.options.js';
+import { isIoredis, resolveOptions, type RedisBackendOptions, type RedisConnectionOptions } from './redis.options.js';
 import { sendReservationRequest } from './send-reservation-request.js';
 import { ServerChecker } from './server-checker.js';
 import { type StoredClaim, toQueueEntry } from './to-queue-entry.js';
+
+interface RedisDependencies extends ClockDependencies {
+  readonly createTransport?: (listeners: RedisTransportListeners) => RedisTransport;
+}
 
 /** The length of the random process id. 12 characters contain 72 random bits. */
 const PROCESS_ID_LENGTH = 12;
@@ -61,17 +65,12 @@ export class RedisBackend implements LockBackend {
   /**
    * Creates the backend. It connects when it is first used.
    *
-   * @param dependencies Replacements for the clock, the random source and the transport, for tests and simulations.
    * @throws LockConfigError if an option is invalid.
    */
-  constructor(
-    options: RedisBackendOptions,
-    dependencies: {
-      readonly clock?: Clock;
-      readonly random?: Random;
-      readonly createTransport?: (listeners: RedisTransportListeners) => RedisTransport;
-    } = {},
-  ) {
+  constructor(options: RedisBackendOptions);
+  /** @internal The simulation replaces the clock, the random numbers and the transport. */
+  constructor(options: RedisBackendOptions, dependencies: RedisDependencies);
+  constructor(options: RedisBackendOptions, dependencies: RedisDependencies = {}) {
     const { connection, prefix, commandTimeoutMs, minReplicas, acceptLossOnRestart, onWarning } =
       resolveOptions(options);
     const { clock = systemClock, random = systemRandom } = dependencies;
@@ -174,7 +173,7 @@ function findChannel({ buckets }: RedisContext, name: string): RedisChannel | un
   return buckets.find(({ channel }) => channel.name === name)?.channel;
 }
 
-function createDriver(connection: RedisConnection): RedisDriver {
+function createDriver(connection: RedisConnectionOptions): RedisDriver {
   if (!('client' in connection)) return createIoredisDriver(connection);
   const { client } = connection;
   return isIoredis(client) ? createIoredisDriver({ client }) : createNodeRedisDriver(client);

@@ -16,8 +16,8 @@ import { normalizeRedisUrl } from './redis-url.js';
  * How to connect to the server. If you pass a client, the backend opens its own connections with the same settings. The
  * backend never changes or closes your client, and sends no commands through it.
  */
-export type RedisConnection =
-  | IoredisConnection
+export type RedisConnectionOptions =
+  | IoredisConnectionOptions
   /**
    * A client of the `redis` package, created with `createClient`, `createSentinel` or `createCluster`. A Sentinel
    * client must already be connected: the backend cannot duplicate a Sentinel client, so it asks your client for the
@@ -37,7 +37,7 @@ export interface NodeRedisClient {
 }
 
 /** The ways to connect with `ioredis`. */
-export type IoredisConnection =
+export type IoredisConnectionOptions =
   /** A URL such as `redis://user:password@host:6379/0`. Use `rediss://` for TLS, or the path of a Unix socket. */
   | { readonly url: string }
   /** The options for `new Redis(options)` of ioredis, which may include Sentinel options. */
@@ -46,7 +46,7 @@ export type IoredisConnection =
   | { readonly client: Redis | Cluster };
 
 /** Options of `RedisBackend`. Set exactly one of `url`, `options` and `client`. */
-export type RedisBackendOptions = RedisConnection & {
+export type RedisBackendOptions = RedisConnectionOptions & {
   /**
    * Prefix of all keys and channels. Applications that share locks need the same prefix. Default: `'nestjs-locked'`.
    */
@@ -127,7 +127,7 @@ export function resolveOptions(options: RedisBackendOptions) {
   };
 }
 
-function resolveConnection(options: Partial<Record<ConnectionOption, unknown>>): RedisConnection {
+function resolveConnection(options: Partial<Record<ConnectionOption, unknown>>): RedisConnectionOptions {
   const presentNames = CONNECTION_OPTIONS.filter((name) => name in options);
   const [optionName, ...otherNames] = presentNames.filter((name) => options[name] !== undefined);
   // Reject a connection option that is present but undefined, unless another connection option has a value. With an
@@ -140,7 +140,7 @@ function resolveConnection(options: Partial<Record<ConnectionOption, unknown>>):
     throw new LockConfigError('RedisBackend needs exactly one of url, options and client');
   const value = options[optionName];
   if (optionName === 'url') return { url: normalizeRedisUrl(value) };
-  return { [optionName]: value } as unknown as RedisConnection;
+  return { [optionName]: value } as unknown as RedisConnectionOptions;
 }
 
 /** @throws LockConfigError if the value is a client of redis 4 or older, which needs another remedy. */
@@ -153,7 +153,7 @@ function isSupportedClient(value: unknown): boolean {
   );
 }
 
-function getKeyPrefix(connection: RedisConnection): string {
+function getKeyPrefix(connection: RedisConnectionOptions): string {
   // ioredis also reads options from the query string of a URL.
   if ('url' in connection) return new URL(connection.url, 'redis://localhost').searchParams.get('keyPrefix') ?? '';
   if ('options' in connection) return connection.options.keyPrefix ?? '';

@@ -7,7 +7,7 @@ import { isIntegerInRange, type OptionRules, validateOptions } from '../../utils
  *
  * @experimental A minor version may change this API.
  */
-export interface SharedMemorySize {
+export interface SharedMemorySizeOptions {
   /**
    * The expected number of keys that are in use at the same time, from 1 to 30,000. It determines the number of hash
    * buckets. You can use more keys, but then more keys have to share each bucket.
@@ -87,7 +87,7 @@ const RECORD_TABLE_SIZE: TableSize = { bucketCount: 128, blockCount: 128 + 64, b
 /** The size of an entry's header: version (8 bytes), write time (8), key length (4) and value length (4). */
 const ENTRY_HEADER_BYTES = 24;
 
-const SIZE_RULES: OptionRules<SharedMemorySize> = {
+const SIZE_RULES: OptionRules<SharedMemorySizeOptions> = {
   keys: ['a whole number from 1 to 30000', (value) => isIntegerInRange(value, 1, 30_000)],
   bytesPerBucket: ['a whole number from 256 to 2^20', (value) => isIntegerInRange(value, 256, 2 ** 20)],
 };
@@ -108,7 +108,7 @@ export function isAllocatedBuffer(value: unknown): boolean {
  * @throws LockConfigError if a size is out of range.
  * @internal
  */
-export function allocateBuffer(size: SharedMemorySize): SharedArrayBuffer {
+export function allocateBuffer(size: SharedMemorySizeOptions): SharedArrayBuffer {
   validateOptions(size, SIZE_RULES, 'SharedMemoryBackend');
   const { keys = 1_024, bytesPerBucket = 8_192 } = size;
   const bucketCount = 2 ** Math.ceil(Math.log2(keys));

@@ -1,3 +1,3 @@
-export { type SharedMemorySize } from './buckets.js';
+export { type SharedMemorySizeOptions } from './buckets.js';
 export { SharedMemoryBackend } from './shared-memory.backend.js';
 export type { SharedMemoryBackendOptions } from './shared-memory.store.js';

@@ -1,5 +1,5 @@
 import { CasBackend } from '../cas/cas.backend.js';
-import { allocateBuffer, type SharedMemorySize } from './buckets.js';
+import { allocateBuffer, type SharedMemorySizeOptions } from './buckets.js';
 import { type SharedMemoryBackendOptions, SharedMemoryStore } from './shared-memory.store.js';
 
 /**
@@ -24,7 +24,7 @@ export class SharedMemoryBackend extends CasBackend {
    *
    * @throws LockConfigError if a size is out of range.
    */
-  static allocate(size: SharedMemorySize = {}): SharedArrayBuffer {
+  static allocate(size: SharedMemorySizeOptions = {}): SharedArrayBuffer {
     return allocateBuffer(size);
   }
 }

@@ -39,7 +39,7 @@ export class ZooKeeperBackend implements LockBackend {
   readonly hasSessions = true;
   readonly leaseOption: string = "sessionTimeoutMs (up to the servers' maxSessionTimeout)";
   /**
-   * This many attempts fill the largest `RequestWindow`. Further attempts would only wait for room, and in a busy
+   * This many attempts fill the largest request window. Further attempts would only wait for room, and in a busy
    * process they would wait so long that all grants arrive too late.
    */
   readonly maxConcurrentAttempts = 32;
@@ -51,9 +51,11 @@ export class ZooKeeperBackend implements LockBackend {
   /**
    * Validates the options. The backend connects when it is first used.
    *
-   * @param dependencies Replaces the clock, the driver or the relay in tests and simulations.
    * @throws LockConfigError if an option is invalid.
    */
+  constructor(options: ZooKeeperBackendOptions);
+  /** @internal The simulation replaces the clock, the driver and the relay. */
+  constructor(options: ZooKeeperBackendOptions, dependencies: Partial<SessionDependencies>);
   constructor(options: ZooKeeperBackendOptions, dependencies: Partial<SessionDependencies> = {}) {
     const settings = resolveOptions(options);
     const timeouts = new ResponseTimeouts(dependencies.clock);

@@ -43,12 +43,17 @@ export interface ZooKeeperBackendOptions {
   readonly auth?: { readonly user: string; readonly password: string } | undefined;
 }
 
+/** @internal */
 export interface ServerAddress {
   readonly host: string;
   readonly port: number;
 }
 
-/** The validated options, with the defaults applied. */
+/**
+ * The validated options, with the defaults applied.
+ *
+ * @internal
+ */
 export interface ZooKeeperSettings {
   readonly servers: readonly ServerAddress[];
   readonly sessionTimeoutMs: number;

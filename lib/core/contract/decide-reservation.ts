@@ -7,8 +7,6 @@ import type { ReservationRequest } from './lock-backend.interface.js';
  * - `'extend'`: increase the revision by 1, and let the lease end `ttlMs` from now, which may be sooner than before.
  * - `'remove'`: remove the reservation, and grant the claims that can now hold the key.
  * - `'none'`: change nothing.
- *
- * @experimental A minor version may change this API.
  */
 export type ReservationDecision = 'create' | 'confirm' | 'extend' | 'remove' | 'none';
 
@@ -18,8 +16,6 @@ export type ReservationDecision = 'create' | 'confirm' | 'extend' | 'remove' | '
  *
  * @param isQueueEmpty Whether the key has neither a claim nor a reservation. Expired entries do not count.
  * @param current The reservation of the key, unless it has expired.
- *
- * @experimental A minor version may change this API.
  */
 export function decideReservation(
   request: ReservationRequest,

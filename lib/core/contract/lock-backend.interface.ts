@@ -11,7 +11,10 @@ export type MaybePromise<T> = T | Promise<T>;
 /**
  * The contract between the core and the store of the locks.
  *
- * A backend keeps a queue of claims for each key, in order of arrival, and grants them by the rule of `countHolders`.
+ * A backend keeps a queue of claims for each key, in order of arrival. A claim holds the key if its position (counted
+ * from 1) is at most its own `maxHolders` and that of every claim ahead of it. Shared claims, whose `maxHolders` is
+ * Infinity, share the key only with each other.
+ *
  * The core does the rest: waiting, deadlines, aborts, retries, renewals, losses, hand-offs within the process, events
  * and errors.
  *
@@ -27,7 +30,8 @@ export type MaybePromise<T> = T | Promise<T>;
  * - A claim whose lease has expired is no longer in the queue, for all processes. Only `attempt` adds it again, at the
  *   end of the queue and with a new sequence.
  * - A call settles in bounded time. A backend that has the result synchronously may return it without a promise.
- * - A timeout measures the server (see ResponseTimeouts), and a request that has timed out is canceled on the server.
+ * - A timeout measures the server, so time in which the event loop is blocked does not count. A request that has timed
+ *   out is canceled on the server.
  * - Renewals and withdrawals do not wait behind attempts for longer than `maxConcurrentAttempts` attempts take.
  * - A backend without claims sends nothing once its cleanup has ended. Only a pending call keeps the process alive.
  * - An attempt or a withdrawal rejects with a LockError only if a retry is pointless, for example because the server is
@@ -108,9 +112,9 @@ export interface LockBackend {
   evict(key: string, id: string): Promise<boolean>;
 
   /**
-   * Creates, reads or changes the reservation of a key in one atomic, linearizable step, by the rule of
-   * `decideReservation`. Its errors have the same meaning as those of `attempt`. A backend without this method does not
-   * support reservations. A backend with it must also honor `ClaimRequest.reservationSequence`.
+   * Creates, reads or changes the reservation of a key in one atomic, linearizable step. Its errors have the same
+   * meaning as those of `attempt`. A backend without this method does not support reservations. A backend with it must
+   * also honor `ClaimRequest.reservationSequence`.
    *
    * A reservation is an exclusive entry in the key's queue that belongs to no process. It outlives `close`, and its
    * lease has no allowance for adjustments of the clock. It is the first entry, unless a run is in front of it.
@@ -188,7 +192,10 @@ export interface ClaimRequest {
  * @experimental A minor version may change this API.
  */
 export type ReservationRequest =
-  /** Reserves a free key, or confirms the reservation that `owner` already has. */
+  /**
+   * Reserves a key whose queue is empty, with the next sequence and the revision 0. If `owner` already has the
+   * reservation, it increases the revision by 1, and leaves the lease unchanged.
+   */
   | {
       readonly type: 'reserve';
       readonly key: string;
@@ -203,7 +210,10 @@ export type ReservationRequest =
     }
   /** Changes nothing, and only returns the entry. */
   | { readonly type: 'read'; readonly key: string }
-  /** Extends, shortens or releases the reservation, if it still has this sequence and this revision. */
+  /**
+   * Extends, shortens or releases the reservation, if it still has this sequence and this revision. A new lease
+   * increases the revision by 1.
+   */
   | {
       readonly type: 'change';
       readonly key: string;
@@ -219,7 +229,7 @@ export type ReservationRequest =
  * @experimental A minor version may change this API.
  */
 export interface ReservationResponse {
-  /** Whether the request had an effect, which means that its decision was not `'none'`. */
+  /** Whether the request has created or removed the reservation, or increased its revision. */
   readonly isApplied: boolean;
   /** The key's reservation after the request, or else its first holder. It is undefined if the key is free. */
   readonly entry: QueueEntry | undefined;

@@ -30,7 +30,7 @@ export type LockMode = 'exclusive' | 'shared' | { readonly limit: number };
  *
  * @param queue All claims on the key, in order of arrival.
  *
- * @experimental A minor version may change this API.
+ * @internal
  */
 export function countHolders(queue: Iterable<{ readonly maxHolders: number }>): number {
   const holders = new SharingSet();

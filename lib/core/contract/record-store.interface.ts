@@ -1,7 +1,7 @@
 /**
  * The size limit of a record's value, in bytes of UTF-8.
  *
- * @experimental A minor version may change this API.
+ * @internal
  */
 export const MAX_RECORD_BYTES = 16_000;
 
@@ -45,7 +45,7 @@ export interface RecordStore {
  * @experimental A minor version may change this API.
  */
 export interface RecordContent {
-  /** 0 to `MAX_RECORD_BYTES` bytes of well-formed UTF-8. */
+  /** 0 to 16,000 bytes of well-formed UTF-8. */
   readonly value: string;
   /**
    * The time to live in milliseconds: an integer from 1 ms to 400 days. The record lasts at least this long. A process

@@ -21,7 +21,7 @@ import type {
 import { decodeHandle } from './reservation-handle.js';
 
 export const MAX_OWNER_BYTES = 256;
-export const MAX_TTL_MS = 400 * 24 * 60 * 60 * 1_000;
+const MAX_TTL_MS = 400 * 24 * 60 * 60 * 1_000;
 /** The most keys of one call. Each of them needs requests of its own. */
 const MAX_LIST_LENGTH = 100;
 

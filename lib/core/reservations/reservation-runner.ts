@@ -1,4 +1,3 @@
-import { LockConfigError } from '../../errors/lock-config.error.js';
 import { LockNotAcquiredError } from '../../errors/lock-not-acquired.error.js';
 import { LockReentrancyError } from '../../errors/lock-reentrancy.error.js';
 import { isLockError } from '../../errors/lock.error.js';
@@ -8,6 +7,7 @@ import type { LockManagerOptions, RunOptions } from '../api/lock-options.interfa
 import type { Body } from '../api/lock.interface.js';
 import type { LockRequest } from '../api/options.js';
 import type { ReservationRunOptions, ReservationTargets } from '../api/reservation.interface.js';
+import { resolveCallbackArguments } from '../api/resolve-callback-arguments.js';
 import { assertNotInTransaction } from '../api/assert-not-in-transaction.js';
 import { lockContextStorage } from '../handles/lock-context.js';
 import type { LockHandle } from '../handles/lock-handle.js';
@@ -48,18 +48,16 @@ export class ReservationRunner {
     private readonly steps: LockSteps,
   ) {}
 
-  run<T>(targets: ReservationTargets, options: ReservationRunOptions, body: Body<T> | undefined): Promise<T> {
+  run<T>(targets: ReservationTargets, optionsOrBody: ReservationRunOptions | Body<T>, maybeBody?: Body<T>): Promise<T> {
     try {
-      if (typeof body !== 'function') {
-        throw new LockConfigError('runWithReservation(reservation, options, body): body must be a function');
-      }
+      const { options = {}, body } = resolveCallbackArguments('runWithReservation', optionsOrBody, maybeBody);
       const run = resolveRun(targets, options);
       const request = this.steps.resolveOptions(run.runOptions);
       const keys = [...run.otherKeys, ...run.targets.map(({ key }) => key)].toSorted();
       this.assertCanNest(keys);
       return this.steps.acquireAndRun(keys, request, body, () => this.acquire(run, request));
     } catch (error) {
-      return Promise.reject(TrackedCall.withoutRequest(this.runtime, options).reject(error));
+      return Promise.reject(TrackedCall.withoutRequest(this.runtime, optionsOrBody).reject(error));
     }
   }
 

@@ -2,7 +2,7 @@ import { statSync } from 'node:fs';
 import { unescape } from 'node:querystring';
 import { hasDatabase } from '../../backends/mongodb/mongo-url.js';
 import { normalizeRedisUrl } from '../../backends/redis/redis-url.js';
-import type { RedisConnection } from '../../backends/redis/redis.options.js';
+import type { RedisConnectionOptions } from '../../backends/redis/redis.options.js';
 import { CLUSTER_NODE_WARNING, NO_INFO_CONSEQUENCE } from '../../backends/redis/server-warnings.js';
 import {
   DEFAULT_ETCD_PREFIX,
@@ -209,7 +209,7 @@ async function openRedis(
   const hasIoredis = findDriver('ioredis', 'redis') === 'ioredis';
   const { RedisBackend } = await import('../../backends/redis/index.js');
   // Only the command `check` prints warnings.
-  const open = (connection: RedisConnection) =>
+  const open = (connection: RedisConnectionOptions) =>
     new RedisBackend({ ...connection, prefix, minReplicas, acceptLossOnRestart, onWarning: () => undefined });
   if (redisClient === 'cluster') return open(await createClusterConnection(address, hasIoredis));
   const backend = open(hasIoredis ? { url } : await createNodeRedisConnection(url));
@@ -233,7 +233,10 @@ async function openRedis(
 }
 
 /** The URL is that of one node. The credentials and TLS apply to all nodes. */
-async function createClusterConnection({ auth, url: rawUrl }: Address, hasIoredis: boolean): Promise<RedisConnection> {
+async function createClusterConnection(
+  { auth, url: rawUrl }: Address,
+  hasIoredis: boolean,
+): Promise<RedisConnectionOptions> {
   const url = normalizeRedisUrl(rawUrl);
   const { protocol, searchParams } = new URL(url, 'redis://localhost');
   const credentials = {
@@ -260,7 +263,7 @@ async function createClusterConnection({ auth, url: rawUrl }: Address, hasIoredi
   return { client: createCluster({ rootNodes: [{ url }], defaults }) };
 }
 
-async function createNodeRedisConnection(url: string): Promise<RedisConnection> {
+async function createNodeRedisConnection(url: string): Promise<RedisConnectionOptions> {
   const { createClient } = await import('redis');
   const normalized = normalizeRedisUrl(url);
   if (!normalized.startsWith('/')) return { client: createClient({ url: normalized }) };

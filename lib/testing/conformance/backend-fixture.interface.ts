@@ -1,6 +1,6 @@
 import type { LockBackend } from '../../core/contract/lock-backend.interface.js';
 import type { Clock } from '../../utils/clock.js';
-import type { CaseSelector, ConformanceTag } from './conformance-selection.interface.js';
+import type { CaseSelector, ConformanceTag } from './case-selection-options.interface.js';
 
 /**
  * Describes a backend to the conformance suite. Only `name` and `connect` are required. The other properties have
@@ -61,6 +61,8 @@ export interface BackendFixture {
 
   /**
    * The clock that the suite uses. Set it if the store runs on simulated time. Default: the system clock.
+   *
+   * @internal
    */
   readonly clock?: Clock;
 

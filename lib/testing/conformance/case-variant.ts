@@ -1,5 +1,5 @@
 import type { ConformanceCase } from './conformance-case.js';
-import type { ConformanceTag } from './conformance-selection.interface.js';
+import type { ConformanceTag } from './case-selection-options.interface.js';
 import type { MutexMode } from './mutex-modes.js';
 
 /** A conformance case, combined with one of the modes in which it runs. */

@@ -1,4 +1,4 @@
-import type { ConformanceTag } from './conformance-selection.interface.js';
+import type { ConformanceTag } from './case-selection-options.interface.js';
 import type { TestContext } from './test-context.js';
 
 /** A test of one requirement that every backend must meet. */

@@ -2,7 +2,7 @@ import { isName, isObject, type OptionRule, type OptionRules, validateOptions } 
 import type { BackendFixture } from './backend-fixture.interface.js';
 import { createVariants } from './case-variant.js';
 import { claimCases } from './cases/index.js';
-import type { ConformanceSelection } from './conformance-selection.interface.js';
+import type { CaseSelectionOptions } from './case-selection-options.interface.js';
 import { mutexModes } from './mutex-modes.js';
 import { prepareCases } from './prepare-cases.js';
 import { registerCases, resolveRunner } from './register-cases.js';
@@ -13,7 +13,7 @@ const SELECTORS_RULE: OptionRule = [
   'an array of tags and { name } objects',
   (value) => Array.isArray(value) && value.every((selector) => isName(selector) || isObject(selector)),
 ];
-const OPTION_RULES: OptionRules<TestRunner & ConformanceSelection> = {
+const OPTION_RULES: OptionRules<TestRunner & CaseSelectionOptions> = {
   ...RUNNER_RULES,
   only: SELECTORS_RULE,
   except: SELECTORS_RULE,
@@ -35,7 +35,7 @@ const OPTION_RULES: OptionRules<TestRunner & ConformanceSelection> = {
  */
 export function describeBackendConformance(
   fixture: BackendFixture,
-  options: RunnerOptions & ConformanceSelection = {},
+  options: RunnerOptions & CaseSelectionOptions = {},
 ): void {
   validateOptions(options, OPTION_RULES, 'describeBackendConformance');
   const cases = prepareCases(createVariants(claimCases, mutexModes), TestContext, fixture, options);

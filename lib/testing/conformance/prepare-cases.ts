@@ -3,7 +3,7 @@ import { systemClock } from '../../utils/clock.js';
 import { waitWithTimeout } from '../../utils/wait-with-timeout.js';
 import type { SkippedTest } from './backend-fixture.interface.js';
 import type { CaseVariant } from './case-variant.js';
-import type { ConformanceSelection } from './conformance-selection.interface.js';
+import type { CaseSelectionOptions } from './case-selection-options.interface.js';
 import type { MutexMode } from './mutex-modes.js';
 import type { RunnableCase } from './register-cases.js';
 import { assertMatchesCase, matches, selectCases } from './select-cases.js';
@@ -28,7 +28,7 @@ export function prepareCases<
   suite: readonly CaseVariant<Context, Tag>[],
   ContextClass: new (fixture: Fixture, mutex: MutexMode, active: Set<TestContext>, leaseFactor: number) => Context,
   fixture: Fixture,
-  selection: ConformanceSelection<Tag>,
+  selection: CaseSelectionOptions<Tag>,
 ): (RunnableCase & { readonly tags: readonly Tag[] })[] {
   const { name: backend, skip: skips = [] } = fixture;
   for (const { test, reason } of skips) {

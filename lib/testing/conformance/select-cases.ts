@@ -1,5 +1,5 @@
 import { inspect } from 'node:util';
-import type { CaseSelector, ConformanceSelection } from './conformance-selection.interface.js';
+import type { CaseSelector, CaseSelectionOptions } from './case-selection-options.interface.js';
 
 /** The properties by which a case is selected. */
 interface SelectableCase {
@@ -15,7 +15,7 @@ interface SelectableCase {
  */
 export function selectCases<Case extends SelectableCase>(
   suite: readonly Case[],
-  { only, except = [] }: ConformanceSelection<string>,
+  { only, except = [] }: CaseSelectionOptions<string>,
 ): Case[] {
   for (const selector of [...(only ?? []), ...except]) assertMatchesCase(suite, selector);
   const selected = suite.filter(

@@ -2,7 +2,7 @@ import { afterAll, describe, expect } from '@jest/globals';
 import { Cluster, Redis } from 'ioredis';
 import { Redis as Redis5 } from 'ioredis5';
 import { createClient, createCluster } from 'redis';
-import type { RedisConnection } from '../../../lib/backends/redis/index.js';
+import type { RedisConnectionOptions } from '../../../lib/backends/redis/index.js';
 import { LockConfigError } from '../../../lib/core/index.js';
 import { it, startSingleNodeCluster, type TestRedis, untilWaiting } from '../../support/backends/test-redis.js';
 import { type RedisServer } from '../../support/servers/redis-server.js';
@@ -11,7 +11,7 @@ import { until } from '../../support/time/until.js';
 const username = 'locks';
 
 interface Application {
-  readonly via: RedisConnection;
+  readonly via: RedisConnectionOptions;
   /** What an application does when it gets a new password. */
   readonly changePassword: (password: string) => unknown;
 }

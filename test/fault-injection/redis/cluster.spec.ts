@@ -2,7 +2,7 @@ import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/glob
 import { Cluster } from 'ioredis';
 import { createCluster } from 'redis';
 import { getClusterBucketIndex } from '../../../lib/backends/redis/cluster-buckets.js';
-import { type RedisConnection } from '../../../lib/backends/redis/index.js';
+import { type RedisConnectionOptions } from '../../../lib/backends/redis/index.js';
 import { type LockManager } from '../../../lib/core/index.js';
 import { TestRedis, untilWaiting } from '../../support/backends/test-redis.js';
 import { matchCalls, startRedisProxy } from '../../support/proxies/redis-proxy.js';
@@ -101,7 +101,7 @@ function openTwo(
   return [1, 2].map(() => redis.manager({ via: connectionOf(client), leaseMs: LEASE, waitMs: 3 * LEASE, ...options }));
 }
 
-function connectionOf(client: string): RedisConnection {
+function connectionOf(client: string): RedisConnectionOptions {
   const { startupNodes } = setUp;
   if (client === 'ioredis') return { client: new Cluster([...startupNodes], { lazyConnect: true }) };
   return {

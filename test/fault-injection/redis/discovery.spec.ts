@@ -2,7 +2,7 @@ import { describe, expect } from '@jest/globals';
 import { Cluster, Redis } from 'ioredis';
 import { Cluster as Cluster5, Redis as Redis5 } from 'ioredis5';
 import { createCluster, createSentinel } from 'redis';
-import { type RedisConnection } from '../../../lib/backends/redis/index.js';
+import { type RedisConnectionOptions } from '../../../lib/backends/redis/index.js';
 import { type LockManager } from '../../../lib/core/index.js';
 import { it, startSingleNodeCluster, type TestRedis, untilWaiting } from '../../support/backends/test-redis.js';
 import { startRedisCluster } from '../../support/servers/redis-cluster.js';
@@ -146,7 +146,7 @@ async function requirePassword(admin: Redis): Promise<void> {
   admin.options.password = password;
 }
 
-function createClusterClients(node: RedisServer): RedisConnection[] {
+function createClusterClients(node: RedisServer): RedisConnectionOptions[] {
   const options = { lazyConnect: true, redisOptions: { password } };
   return [
     { client: new Cluster([getAddress(node)], options) },
@@ -159,7 +159,7 @@ function createClusterClients(node: RedisServer): RedisConnection[] {
  * The backends have the default timeout, because only a timeout reveals a silent node. A waiter that is not notified
  * waits for a lease, which is longer than a test.
  */
-function openAll(redis: TestRedis, connections: readonly RedisConnection[]): LockManager[] {
+function openAll(redis: TestRedis, connections: readonly RedisConnectionOptions[]): LockManager[] {
   return connections.map((via) => redis.manager({ via, commandTimeoutMs: 1_000, leaseMs: 600_000 }));
 }
 

@@ -1,7 +1,7 @@
 import { describe, expect } from '@jest/globals';
 import { Cluster } from 'ioredis';
 import { createClient, createCluster, createSentinel } from 'redis';
-import { type RedisConnection } from '../../../lib/backends/redis/index.js';
+import { type RedisConnectionOptions } from '../../../lib/backends/redis/index.js';
 import { LockBackendError, LockConfigError, type LockManager } from '../../../lib/core/index.js';
 import { trackPromise } from '../../support/backends/test-cluster.js';
 import { it, startStandby, type TestRedis, untilWaiting } from '../../support/backends/test-redis.js';
@@ -11,7 +11,7 @@ import { type RedisServer } from '../../support/servers/redis-server.js';
 import { readMinimalPermissions } from '../../support/suites/redis-conformance.js';
 import { until } from '../../support/time/until.js';
 
-const CLIENTS: Record<string, (url: string) => RedisConnection> = {
+const CLIENTS: Record<string, (url: string) => RedisConnectionOptions> = {
   ioredis: (url) => ({ url }),
   'node-redis': (url) => ({ client: createClient({ url }) }),
 };
@@ -249,7 +249,7 @@ describe('minReplicas in a failover to a standby that lags', () => {
  */
 async function expectNoOverlap(
   redis: TestRedis,
-  connections: readonly RedisConnection[],
+  connections: readonly RedisConnectionOptions[],
   primary: RedisServer,
   failOver: (meanwhile: () => Promise<void>) => Promise<void>,
 ): Promise<void> {

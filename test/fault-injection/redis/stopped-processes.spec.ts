@@ -52,7 +52,7 @@ describe('locks when a process is stopped (SIGSTOP)', () => {
     expect(lock.fencingToken > token).toBe(true);
     await until('three leases are over', () => performance.now() - stoppedAt > 3 * LEASE_MS);
 
-    const looks = await holder.resume();
+    const looks = await holder.resumeAndObserve();
     expect(looks.filter(({ held, aborted }) => held || !aborted)).toEqual([]);
     expect(holder.events).toContain('lost');
     // The release of the first holder must not affect the lock of the second.

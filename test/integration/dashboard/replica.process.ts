@@ -110,7 +110,7 @@ async function execute(command: Command): Promise<void> {
       .get(JobScheduler)
       .set('poll', { cron: '* * * * * *', withoutOverlapping: true }, () => sleep(command.runMs));
   else if (command.type === 'lead')
-    await locks.runAsLeader(command.key, () => sleep(3_600_000), { operation: 'Mail.send' });
+    await locks.runAsLeader(command.key, { operation: 'Mail.send' }, () => sleep(3_600_000));
   else if (command.type === 'job')
     await app.get(JobScheduler).set('Reports.send', { cron: new Date(command.at) }, () => sleep(3_600_000));
   else if (command.type === 'repeat') await repeat(command);

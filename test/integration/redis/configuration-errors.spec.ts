@@ -4,12 +4,12 @@ import { afterAll, beforeAll, describe, expect, jest } from '@jest/globals';
 import { type Redis } from 'ioredis';
 import { Redis as Redis5 } from 'ioredis5';
 import { createClient } from 'redis';
-import { type RedisConnection } from '../../../lib/backends/redis/index.js';
+import { type RedisConnectionOptions } from '../../../lib/backends/redis/index.js';
 import { LockConfigError } from '../../../lib/index.js';
 import { it, startSingleNodeCluster, type TestRedis, untilWaiting } from '../../support/backends/test-redis.js';
 import { until } from '../../support/time/until.js';
 
-const CLIENTS: Record<string, (url: string) => RedisConnection> = {
+const CLIENTS: Record<string, (url: string) => RedisConnectionOptions> = {
   ioredis: (url) => ({ url }),
   'node-redis': (url) => ({ client: createClient({ url }) }),
 };
@@ -108,7 +108,7 @@ describe.each(Object.entries(CLIENTS))('the Redis backend with %s', (_name, conn
   });
 });
 
-describe.each<[string, (url: string) => RedisConnection]>([
+describe.each<[string, (url: string) => RedisConnectionOptions]>([
   ...Object.entries(CLIENTS),
   [
     // This client is ready before the server has answered SELECT.

@@ -212,7 +212,7 @@ it('elects a leader under the key as it is given', async () => {
     holders = await backend.inspect('invoices');
     stop.abort();
   };
-  await (await startReplica()).runAsLeader('invoices', lead, { signal: stop.signal });
+  await (await startReplica()).runAsLeader('invoices', { signal: stop.signal }, lead);
   expect(holders).toMatchObject([{ held: true, maxHolders: 1 }]);
 });
 

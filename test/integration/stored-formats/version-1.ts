@@ -14,7 +14,7 @@ export const PARSED_OTHER_PROCESS = { application: 'shop', host: 'web-1', pid: 4
 export const OWN_PROCESS = `["shop","${hostname()}",${process.pid}]`;
 
 /** The handle of the reservation of `seat:7` for `alice`, with the sequence 7. */
-export const HANDLE = 'r1.WyJzZWF0OjciLCJhbGljZSIsIjciXQ.2be38821';
+const HANDLE = 'r1.WyJzZWF0OjciLCJhbGljZSIsIjciXQ.2be38821';
 
 /** A sequence in the year 2200. A backend can only exceed it by reading its stored counter, and not by its clock. */
 export const FUTURE_SEQUENCE = 7_258_118_400_000_000n;

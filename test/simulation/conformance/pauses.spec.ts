@@ -1,5 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
-import { CasBackend, MemoryStore } from '../../../lib/backends/index.js';
+import { CasBackend } from '../../../lib/backends/index.js';
+import { MemoryStore } from '../../support/backends/memory.store.js';
 import { MemoryBackend } from '../../../lib/backends/memory/index.js';
 import { type LockBackend } from '../../../lib/core/contract/lock-backend.interface.js';
 import { createRandomGenerator } from '../../../lib/testing/conformance/create-random-generator.js';

@@ -1,4 +1,5 @@
-import { type LockBackend, type Random } from '../../../lib/backends/index.js';
+import { type LockBackend } from '../../../lib/backends/index.js';
+import { type Random } from '../../../lib/utils/clock.js';
 import { type Fault } from '../history.js';
 import { type Machine } from '../kernel/machine.js';
 import { type SimulationContext } from '../world/simulation-context.js';

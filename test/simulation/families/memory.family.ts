@@ -1,11 +1,11 @@
 import {
   type BackendClaim,
   type ClaimRequest,
-  type Clock,
   type LockBackend,
   type ReservationRequest,
   type ReservationResponse,
 } from '../../../lib/backends/index.js';
+import { type Clock } from '../../../lib/utils/clock.js';
 import { MemoryBackend } from '../../../lib/backends/memory/index.js';
 import { type Simulation } from '../kernel/simulation.js';
 import { OrderedChannel } from '../world/network.js';

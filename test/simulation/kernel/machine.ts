@@ -1,4 +1,4 @@
-import { type TimerHandle, type Clock } from '../../../lib/backends/index.js';
+import { type TimerHandle, type Clock } from '../../../lib/utils/clock.js';
 import { type SeededRandom } from './seeded-random.js';
 import { type Simulation } from './simulation.js';
 

@@ -1,4 +1,4 @@
-import { type Clock } from '../../../lib/backends/index.js';
+import { type Clock } from '../../../lib/utils/clock.js';
 import {
   type OnSent,
   type RedisTransport,
@@ -129,7 +129,7 @@ export class RedisConnections implements RedisTransport {
 
   constructor(
     private readonly server: RedisServer,
-    private readonly clock: Clock,
+    clock: Clock,
     private readonly link: NetworkLink,
     private readonly listeners: RedisTransportListeners,
     private readonly standby?: LaggingStandby,

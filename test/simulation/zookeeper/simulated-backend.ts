@@ -1,4 +1,4 @@
-import { type Random } from '../../../lib/backends/index.js';
+import { type Random } from '../../../lib/utils/clock.js';
 import { ZooKeeperBackend } from '../../../lib/backends/zookeeper/index.js';
 import { SimulatedDriver } from './simulated-driver.js';
 import { type Ensemble } from './ensemble.js';

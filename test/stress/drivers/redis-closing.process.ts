@@ -1,7 +1,7 @@
 import { Cluster } from 'ioredis';
 import { createClient } from 'redis';
 import { LockManager } from '../../../lib/core/index.js';
-import { RedisBackend, type RedisConnection } from '../../../lib/backends/redis/index.js';
+import { RedisBackend, type RedisConnectionOptions } from '../../../lib/backends/redis/index.js';
 
 /**
  * The state in which the process closes its manager:
@@ -15,7 +15,7 @@ export interface Scenario {
   /** How long the process may live after the manager is closed, in milliseconds. Default: 1000. */
   readonly graceMs?: number;
   readonly connection:
-    | Exclude<RedisConnection, { client: unknown }>
+    | Exclude<RedisConnectionOptions, { client: unknown }>
     | { readonly nodes: { port: number }[] }
     /** For a client of the package `redis`. */
     | { readonly nodeRedis: string };
@@ -56,7 +56,7 @@ setInterval(() => {
   process.exit(1);
 }, STEP_MS).unref();
 
-function createConnection(): RedisConnection {
+function createConnection(): RedisConnectionOptions {
   if ('nodeRedis' in connection) return { client: createClient({ url: connection.nodeRedis }) };
   return 'nodes' in connection ? { client: borrowed! } : connection;
 }

@@ -3,7 +3,7 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import { afterAll, afterEach, beforeAll, describe, expect, it, jest } from '@jest/globals';
 import { Cluster } from 'ioredis';
 import { createClient, createCluster } from 'redis';
-import { type RedisConnection } from '../../../lib/backends/redis/index.js';
+import { type RedisConnectionOptions } from '../../../lib/backends/redis/index.js';
 import { startSingleNodeCluster, TestRedis } from '../../support/backends/test-redis.js';
 import { type RedisSentinel, startRedisSentinel } from '../../support/servers/redis-sentinel.js';
 import { type RedisServer, startRedisServer } from '../../support/servers/redis-server.js';
@@ -25,7 +25,7 @@ afterAll(async () => {
   await Promise.all([redis.server.stop(), sentinel.stop()]);
 });
 
-const CONNECTIONS: Record<string, (host: string) => RedisConnection> = {
+const CONNECTIONS: Record<string, (host: string) => RedisConnectionOptions> = {
   ioredis: (host) => ({ url: `redis://${host}:${redis.server.port}` }),
   'node-redis': (host) => ({ client: createClient({ url: `redis://${host}:${redis.server.port}` }) }),
   'ioredis and Sentinel': (host) => ({

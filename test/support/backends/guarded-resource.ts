@@ -6,8 +6,8 @@ import { type Lock } from '../../../lib/core/index.js';
  * smaller than the largest one before. Each visit reads the counter and writes it a moment later.
  */
 export class GuardedResource {
-  /** The token of each visit, in order of arrival. */
-  readonly tokens: bigint[] = [];
+  /** How many visits have begun. */
+  visits = 0;
   /** How many visits began during another visit. */
   overlaps = 0;
   /** Writes that the store has accepted, and accesses that it has rejected. */
@@ -18,17 +18,8 @@ export class GuardedResource {
   private activeCount = 0;
   private highestToken = 0n;
 
-  get visits(): number {
-    return this.tokens.length;
-  }
-
-  /** Whether the token of every visit was larger than the one before. */
-  get hasIncreasingTokens(): boolean {
-    return this.tokens.every((token, index) => index === 0 || token > this.tokens[index - 1]!);
-  }
-
   async visit({ fencingToken }: Lock, forMs = 1): Promise<void> {
-    this.tokens.push(fencingToken);
+    this.visits += 1;
     if (this.activeCount > 0) this.overlaps += 1;
     this.activeCount += 1;
     const counter = this.acceptsToken(fencingToken) ? this.counter : undefined;

@@ -1,6 +1,10 @@
 import { test } from '@jest/globals';
 import { type Redis } from 'ioredis';
-import { RedisBackend, type RedisBackendOptions, type RedisConnection } from '../../../lib/backends/redis/index.js';
+import {
+  RedisBackend,
+  type RedisBackendOptions,
+  type RedisConnectionOptions,
+} from '../../../lib/backends/redis/index.js';
 import { LockManager, type LockManagerOptions } from '../../../lib/core/index.js';
 import { type Clock, systemClock } from '../../../lib/utils/clock.js';
 import { startRedisProxy } from '../proxies/redis-proxy.js';
@@ -19,7 +23,7 @@ import { CommandRecorder } from './command-recorder.js';
 
 interface ManagerOptions extends Partial<Omit<LockManagerOptions, 'backend'>> {
   /** How to connect: as for `RedisBackend`, or a port on this machine. Default: the server of the test. */
-  readonly via?: RedisConnection | { readonly port: number };
+  readonly via?: RedisConnectionOptions | { readonly port: number };
   readonly commandTimeoutMs?: number;
   readonly minReplicas?: number;
   /** Whether the manager runs on the `time` of the test instead of the real clock. */
@@ -62,7 +66,7 @@ export class TestRedis {
     backendClock = systemClock,
     ...options
   }: ManagerOptions = {}): LockManager {
-    const connection: RedisConnection = 'port' in via ? { url: `redis://127.0.0.1:${via.port}` } : via;
+    const connection: RedisConnectionOptions = 'port' in via ? { url: `redis://127.0.0.1:${via.port}` } : via;
     const backend = this.backend({ ...connection, commandTimeoutMs, minReplicas }, withRealTurns(backendClock));
     if (virtual) this.time.observe(backend);
     const defaults = { drainMs: 500, leaseMs: 60_000, waitMs: 120_000 };

@@ -1,7 +1,7 @@
 import type { LockBackend } from '../../../lib/core/contract/lock-backend.interface.js';
 import type {
   CaseSelector,
-  ConformanceSelection,
+  CaseSelectionOptions,
   ConformanceTag,
   SkippedTest,
 } from '../../../lib/testing/conformance/index.js';
@@ -20,7 +20,7 @@ import type { ContextFixture } from '../../../lib/testing/conformance/test-conte
  */
 export type FullTag = ConformanceTag | 'claims' | 'locks' | 'load' | 'faults' | 'process-exit';
 export type FullSelector = CaseSelector<FullTag>;
-export type FullSelection = ConformanceSelection<FullTag>;
+export type FullSelection = CaseSelectionOptions<FullTag>;
 
 /** Describes a backend to the full suite. With a `clock`, skip the cases that block the event loop or start a process. */
 export interface FullFixture extends ContextFixture {

@@ -46,9 +46,9 @@ export class LockHolder extends TestProcess {
   }
 
   /** Resumes the process. Resolves to its first reports about the lock after that. */
-  override async resume(): Promise<LockObservation[]> {
+  async resumeAndObserve(): Promise<LockObservation[]> {
     const notifiedAt = Number(process.hrtime.bigint()) / 1e6;
-    super.resume();
+    this.resume();
     return until('the process reports again', () => {
       const observations = this.observations.filter(({ from }) => from > notifiedAt);
       return observations.length >= 5 && observations;

@@ -152,6 +152,7 @@ describe('a listener that fails', () => {
   };
   it.each([
     { how: 'throws a value that has no text form', listener: throwsNoText, because: 'object' },
+    // oxlint-disable-next-line typescript/no-misused-promises -- This mistake is the subject of the test.
     { how: 'is async and rejects', listener: rejects, because: 'a bad listener' },
   ])('causes a warning and does not affect the lock when it $how', async ({ listener, because }) => {
     const warn = jest.spyOn(process, 'emitWarning').mockImplementation(() => undefined);

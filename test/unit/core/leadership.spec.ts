@@ -67,10 +67,10 @@ describe('lead', () => {
 
   it('ends when its signal aborts, while it leads and while it waits', async () => {
     const [leader, waiter] = [new AbortController(), new AbortController()];
-    const leading = open().runAsLeader('aborted', untilTold, { signal: leader.signal });
-    const waiting = open().runAsLeader('aborted', () => expect('this one').toBe('never leading'), {
-      signal: waiter.signal,
-    });
+    const leading = open().runAsLeader('aborted', { signal: leader.signal }, untilTold);
+    const waiting = open().runAsLeader('aborted', { signal: waiter.signal }, () =>
+      expect('this one').toBe('never leading'),
+    );
     waiter.abort();
     await waiting;
     leader.abort();
@@ -82,7 +82,7 @@ describe('lead', () => {
     const { locks, network } = world.process();
     network.fault = () => 'not sent';
     const stop = new AbortController();
-    const leading = trackPromise(locks.runAsLeader('a', () => undefined, { signal: stop.signal }));
+    const leading = trackPromise(locks.runAsLeader('a', { signal: stop.signal }, () => undefined));
     await world.clock.advance(10_000);
     expect(leading.state).toBe('pending');
     stop.abort();
@@ -132,6 +132,6 @@ describe('lead', () => {
 
   it('rejects an invalid key or option at once', async () => {
     await expect(open().runAsLeader('', () => undefined)).rejects.toThrow(LockConfigError);
-    await expect(open().runAsLeader('a', () => undefined, { waitMs: 1 } as object)).rejects.toThrow(LockConfigError);
+    await expect(open().runAsLeader('a', { waitMs: 1 } as object, () => undefined)).rejects.toThrow(LockConfigError);
   });
 });

@@ -1,4 +1,5 @@
-import { describe, expect, it } from '@jest/globals';
+import { describe, expect, it, jest } from '@jest/globals';
+import { NoopLockService } from 'nestjs-locked/testing';
 import { MemoryBackend } from '../../../lib/backends/memory/index.js';
 import { type BackendClaim } from '../../../lib/core/contract/lock-backend.interface.js';
 import {
@@ -116,13 +117,26 @@ describe('an unknown option', () => {
     await locks.close();
   });
 
-  it('options after the body of run are rejected, and not ignored', async () => {
-    const locks = new LockManager({ backend });
-    await expect(locks.run('a', (() => 1) as never, { retries: 1 } as never)).rejects.toThrow('come before the body');
-    await locks.close();
-  });
-
   it('an unknown option is rejected by the constructor of LockManager, too', () => {
     expect(() => new LockManager({ backend, leaseMS: 5_000 } as LockManagerOptions)).toThrow(/"leaseMS".*leaseMs/);
   });
+});
+
+describe.each([
+  ['LockManager', () => new LockManager({ backend: new MemoryBackend() })],
+  ['NoopLockService', () => new NoopLockService()],
+])('a method of %s with a callback', (_, createLocks) => {
+  it.each(['run', 'runAsLeader', 'runWithReservation'] as const)(
+    '%s refuses options after the callback, and a missing callback',
+    async (method) => {
+      const locks = createLocks();
+      const target = method === 'runWithReservation' ? { key: 'a', owner: 'ann' } : 'a';
+      const call = (...args: unknown[]): unknown => Reflect.apply(locks[method], locks, [target, ...args]);
+      const body = jest.fn();
+      await expect(call(body, { leaseMs: 5_000 })).rejects.toThrow('come before the callback');
+      await expect(call({ leaseMs: 5_000 })).rejects.toThrow('the callback must be a function');
+      expect(body).not.toHaveBeenCalled();
+      await locks.close();
+    },
+  );
 });

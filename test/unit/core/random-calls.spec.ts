@@ -153,7 +153,7 @@ class RandomRun {
       if (rng.chance(0.2)) await lock.release();
     };
     const name = this.nameOf(process, `lead ${key}`);
-    const leading = process.locks.runAsLeader(key, body, { signal: this.abortWithin(2_000) });
+    const leading = process.locks.runAsLeader(key, { signal: this.abortWithin(2_000) }, body);
     this.calls.push({ name, result: trackPromise(leading) });
     leading.catch((error: unknown) => this.problems.push(`${name} failed: ${String(error)}`));
   }

@@ -1,6 +1,6 @@
 import { AsyncLocalStorage, AsyncResource } from 'node:async_hooks';
 import { afterEach, describe, expect, it, jest } from '@jest/globals';
-import { type Clock } from '../../../lib/backends/index.js';
+import { type Clock } from '../../../lib/utils/clock.js';
 import { MemoryBackend } from '../../../lib/backends/memory/index.js';
 import { LockManager } from '../../../lib/core/index.js';
 import { systemClock } from '../../../lib/utils/clock.js';
@@ -92,7 +92,7 @@ describe('the alarm that all callers of a manager share', () => {
     // The alarm reports the loss of `b`. The listener then calls for `a`, which its call chain does not hold.
     const b = await locks.acquire('b', { maxHoldMs: 60 });
     let two: Promise<void> | undefined;
-    b.signal.addEventListener('abort', () => (two = locks.run('a', { reentrant: true }, () => work(10))));
+    b.signal.addEventListener('abort', () => void (two = locks.run('a', { reentrant: true }, () => work(10))));
     await world.clock.advance(400);
     await one;
     await two!;

@@ -1,7 +1,7 @@
 import type { Cluster, ClusterOptions, Redis, RedisOptions } from 'ioredis';
 import { LockConfigError } from '../../../errors/lock-config.error.js';
 import { onAbort } from '../../../utils/abort.js';
-import type { IoredisConnection } from '../redis.options.js';
+import type { IoredisConnectionOptions } from '../redis.options.js';
 import { ClusterDiscovery, type ClusterNodes } from './cluster-discovery.js';
 import {
   formatAddress,
@@ -75,7 +75,7 @@ interface ClientInternals {
  * Creates the driver for ioredis. The package is imported only when a backend needs it, because applications that use
  * another client do not install ioredis.
  */
-export function createIoredisDriver(connection: IoredisConnection): RedisDriver {
+export function createIoredisDriver(connection: IoredisConnectionOptions): RedisDriver {
   if ('client' in connection && connection.client.isCluster) {
     return createClusterDriver(connection.client as Cluster);
   }
@@ -115,14 +115,14 @@ async function importIoredis(): Promise<typeof Redis> {
   }
 }
 
-function getConnectTimeoutMs(connection: IoredisConnection): number | undefined {
+function getConnectTimeoutMs(connection: IoredisConnectionOptions): number | undefined {
   if ('options' in connection) return connection.options.connectTimeout;
   if ('client' in connection) return (connection.client as Redis).options?.connectTimeout;
   return Number(new URL(connection.url, 'redis://localhost').searchParams.get('connectTimeout')) || undefined;
 }
 
 async function createClient(
-  connection: IoredisConnection,
+  connection: IoredisConnectionOptions,
   knownSentinels: Sentinels,
   attempt: ConnectAttempt,
 ): Promise<Redis> {

@@ -85,7 +85,7 @@ async function poll() {
     markOutdated(isLimited ? 'the application gets too many requests' : 'the application does not answer');
   }
   clearTimeout(pollTimer);
-  pollTimer = setTimeout(poll, pollDelayMs);
+  pollTimer = setTimeout(() => void poll(), pollDelayMs);
   return isRendered;
 }
 
@@ -701,12 +701,11 @@ function formatDateTime(at) {
 const prefixInput = getElement('prefix');
 prefixInput.addEventListener('input', () => {
   clearTimeout(pollTimer);
-  pollTimer = setTimeout(poll, 200);
+  pollTimer = setTimeout(() => void poll(), 200);
 });
-addEventListener('hashchange', async () => {
+addEventListener('hashchange', () => {
   notice = '';
-  await poll();
-  getElement('queue')?.focus();
+  void poll().then(() => getElement('queue')?.focus());
 });
-document.addEventListener('visibilitychange', poll);
+document.addEventListener('visibilitychange', () => void poll());
 void poll();

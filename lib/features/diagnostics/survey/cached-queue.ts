@@ -36,7 +36,7 @@ export function toQueueSnapshot(queue: CachedQueue, now: number): QueueSnapshot 
     key,
     claim: holders[0]?.claim,
     holderProcesses: holders.map((holder) => holder.process),
-    ...countHolders(holders),
+    ...summarizeHolders(holders),
     isReserved: holders[0]?.reservation !== undefined,
     heldMs: readAt - heldSince,
     observedMs: readAt - observedSince,
@@ -46,7 +46,7 @@ export function toQueueSnapshot(queue: CachedQueue, now: number): QueueSnapshot 
 }
 
 /** Counts the holders of a key, as far as their claims show them. */
-export function countHolders(holders: readonly ClaimInfo[]): HolderCount {
+export function summarizeHolders(holders: readonly ClaimInfo[]): HolderCount {
   return {
     holderCount: holders.some(({ reservation }) => reservation !== undefined) ? 1 : holders.length,
     isShared: holders.some(({ maxHolders }) => maxHolders === Infinity),

@@ -10,7 +10,7 @@ import {
   sum,
 } from '../reports/operation-report.js';
 import { type ProcessSnapshot, UNSENT_VERSION } from '../reports/process-report.js';
-import { type CachedQueue, countHolders, isFree } from './cached-queue.js';
+import { type CachedQueue, summarizeHolders, isFree } from './cached-queue.js';
 import { compareSeverity } from './diagnosis.js';
 import { capitalize, formatAsCode, formatCount, formatHolderCount, formatProcessName } from './format.js';
 import { isOverdue, type JobSnapshot } from './job-runs.js';
@@ -220,7 +220,7 @@ function buildKeyRow(scanner: LockScanner, key: string, queue = scanner.queues.g
     key,
     severity: finding?.severity,
     isHanging: finding?.isHanging ?? false,
-    ...countHolders(queue?.holders ?? []),
+    ...summarizeHolders(queue?.holders ?? []),
     // The queue of a selected key is newer than the snapshot.
     waiters: isFree(queue) ? 0 : Math.max(countWaiters(key, scanner.snapshot), queue?.waiters.length ?? 0),
     refused: scanner.refusalsByKey.get(key)?.count ?? 0,

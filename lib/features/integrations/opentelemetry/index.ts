@@ -1,2 +1,2 @@
 export { LockTelemetryModule } from './lock-telemetry.module.js';
-export { type LockTelemetryOptions, observeLocks } from './observe-locks.js';
+export type { LockTelemetryOptions } from './observe-locks.js';

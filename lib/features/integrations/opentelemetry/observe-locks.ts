@@ -6,7 +6,7 @@ import { getMetricsApi } from './get-metrics-api.js';
 import { observeMetrics } from './observe-metrics.js';
 import { observeSpans } from './observe-spans.js';
 
-/** Options of `LockTelemetryModule.forRoot` and `observeLocks`. */
+/** Options of `LockTelemetryModule.forRoot`. */
 export interface LockTelemetryOptions {
   /**
    * Maps a key to the value of the attribute `lock.key.template`. For example, `(key) => key.replace(/\d+/g, '{id}')`
@@ -27,14 +27,14 @@ let observation: (LockTelemetryOptions & { readonly controller: AbortController 
 const stopCallbacks = new Set<() => void>();
 
 /**
- * Reports metrics and traces of all locks in this process to OpenTelemetry, until you call the returned function. In a
- * Nest application, LockTelemetryModule calls `observeLocks` for you.
+ * Reports metrics and traces of all locks in this process to OpenTelemetry, until you call the returned function.
  *
  * Start the OpenTelemetry SDK first, otherwise nothing is reported. Errors of the SDK do not affect locks, and are
  * logged to the `diag` logger of OpenTelemetry. If you call `observeLocks` twice, each lock is still counted once.
  *
  * @throws LockConfigError if `keyTemplate` is not a function, or if locks are already observed with a different
  * `keyTemplate`.
+ * @internal
  */
 export function observeLocks(options: LockTelemetryOptions = {}): () => void {
   validateOptions(options, OPTION_RULES);
@@ -43,7 +43,7 @@ export function observeLocks(options: LockTelemetryOptions = {}): () => void {
   if (observation.keyTemplate !== keyTemplate) {
     throw new LockConfigError(
       'The locks of this process are already observed with another keyTemplate. ' +
-        'Pass the same function to every call of observeLocks and LockTelemetryModule.forRoot.',
+        'Pass the same function to every call of LockTelemetryModule.forRoot.',
     );
   }
   const stop = (): void => {

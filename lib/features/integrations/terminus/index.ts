@@ -1,1 +1,1 @@
-export { LockHealthIndicator, type LockPingCheckSettings } from './lock.health.js';
+export { LockHealthIndicator, type LockPingCheckOptions } from './lock.health.js';

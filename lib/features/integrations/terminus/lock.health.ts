@@ -18,14 +18,14 @@ import {
 import { waitWithTimeout } from '../../../utils/wait-with-timeout.js';
 
 /** Options of `LockHealthIndicator.pingCheck`. */
-export interface LockPingCheckSettings {
+export interface LockPingCheckOptions {
   /** Name of the LockModule to check, if there are several. Default: `'default'`. */
   readonly service?: string | undefined;
   /** How long to wait for the lock before the result is `down`, in milliseconds. Default: 1000. */
   readonly timeoutMs?: number | undefined;
 }
 
-const OPTION_RULES: OptionRules<LockPingCheckSettings> = {
+const OPTION_RULES: OptionRules<LockPingCheckOptions> = {
   service: MODULE_NAME_RULE,
   timeoutMs: createMillisecondsRule(1),
 };
@@ -78,7 +78,7 @@ export class LockHealthIndicator implements OnModuleDestroy {
    * @param key The name of this check in the result.
    * @throws LockConfigError if no LockModule has the name `service`, or if an option is invalid.
    */
-  async pingCheck<const Key extends string>(key: Key, options: LockPingCheckSettings = {}): Promise<HealthResult<Key>> {
+  async pingCheck<const Key extends string>(key: Key, options: LockPingCheckOptions = {}): Promise<HealthResult<Key>> {
     validateOptions(options, OPTION_RULES);
     const { service = DEFAULT_MODULE_NAME, timeoutMs = 1_000 } = options;
     const locks = this.getLockService(service);

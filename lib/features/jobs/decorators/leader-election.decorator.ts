@@ -2,7 +2,7 @@ import type { Type } from '@nestjs/common';
 import { RUN_OPTION_RULES } from '../../../core/api/options.js';
 import { LockConfigError } from '../../../errors/lock-config.error.js';
 import { injectLockService } from '../../../invocation/inject-lock-service.util.js';
-import { addLockDeclaration } from '../../../invocation/locked-metadata.util.js';
+import { addLockDeclaration } from '../../../invocation/lock-declaration.util.js';
 import { captureConfigError, resolveLockedOptions } from '../../../invocation/resolve-invocation.js';
 import { DEFAULT_MODULE_NAME } from '../../../lock.constants.js';
 import { MODULE_NAME_RULE, type OptionRules, validateOptions } from '../../../utils/validate-options.js';

@@ -236,7 +236,7 @@ export class Job implements JobContext {
         return waitMs > 0 ? undefined : transition;
       };
       try {
-        await this.inTurn(() => this.updateAndRun(decideOrWait, isNeeded, (entry) => (run = startRun?.(entry))));
+        await this.inTurn(() => this.updateAndRun(decideOrWait, isNeeded, (entry) => void (run = startRun?.(entry))));
       } catch (error) {
         if (isConfigError(error)) {
           this.waitingSinceTick = undefined;

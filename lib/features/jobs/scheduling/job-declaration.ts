@@ -3,7 +3,7 @@ import {
   type DecoratorUsage,
   getLockDeclarations,
   type LockDeclaration,
-} from '../../../invocation/locked-metadata.util.js';
+} from '../../../invocation/lock-declaration.util.js';
 import { isSameProvider } from '../../../utils/provider-map.js';
 
 const KINDS = ['on-one-instance', 'without-overlapping', 'leader'] as const;

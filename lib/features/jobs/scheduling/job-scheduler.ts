@@ -1,4 +1,5 @@
 import type { ModulesContainer } from '@nestjs/core';
+import { createOptionsOrderError } from '../../../core/api/resolve-callback-arguments.js';
 import type { LockManager } from '../../../core/lock-manager.js';
 import { LockConfigError } from '../../../errors/lock-config.error.js';
 import { formatValue } from '../../../errors/messages.js';
@@ -89,6 +90,7 @@ export class JobScheduler {
    * `service`, or if a method with `@OnOneInstance` has this key. An existing job is then left as it is.
    */
   async set(key: string, options: ScheduledJobOptions, handler: () => unknown): Promise<void> {
+    if (typeof options === 'function') throw createOptionsOrderError('JobScheduler.set');
     // The options are copied, because the caller may change them before this call has its turn.
     const copiedOptions = { ...options };
     return this.runInOrder('set', key, async () => {

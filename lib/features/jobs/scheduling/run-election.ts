@@ -23,7 +23,7 @@ export async function runElection(
   const logger = new Logger(leader.constructor.name);
   const compete = async (): Promise<void> => {
     try {
-      await locks.runAsLeader(key, (lock) => runLeadershipHooks(leader, lock, logger), options);
+      await locks.runAsLeader(key, options, (lock) => runLeadershipHooks(leader, lock, logger));
     } catch (error) {
       logger.error(error);
       throw error;

@@ -4,7 +4,7 @@ import type { LockManager } from '../../../core/lock-manager.js';
 import { LockConfigError } from '../../../errors/lock-config.error.js';
 import { copyMethodMetadata, type Method, walkPrototypeChain } from '../../../interop/wrap-method.util.js';
 import { injectLockService } from '../../../invocation/inject-lock-service.util.js';
-import { addLockDeclaration } from '../../../invocation/locked-metadata.util.js';
+import { addLockDeclaration } from '../../../invocation/lock-declaration.util.js';
 import { captureConfigError, normalizeFixedKeys } from '../../../invocation/resolve-invocation.js';
 import { DEFAULT_MODULE_NAME } from '../../../lock.constants.js';
 import { ProviderMap } from '../../../utils/provider-map.js';

@@ -5,7 +5,7 @@ import {
   getLockDeclarations,
   type LockDeclaration,
   type StartupProblems,
-} from '../../../invocation/locked-metadata.util.js';
+} from '../../../invocation/lock-declaration.util.js';
 import { captureConfigError } from '../../../invocation/resolve-invocation.js';
 import { isSameProvider } from '../../../utils/provider-map.js';
 import { describeUnsupportedCron, hasSchedule, ScheduleAdapter } from '../interop/schedule.adapter.js';

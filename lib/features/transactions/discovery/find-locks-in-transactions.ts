@@ -1,7 +1,7 @@
 import type { ModulesContainer } from '@nestjs/core';
 import { getInstanceWrappers } from '../../../interop/providers.util.js';
 import { type Method, unwrapMethod, walkPrototypeChain } from '../../../interop/wrap-method.util.js';
-import { getLockDeclarations, type LockDeclaration } from '../../../invocation/locked-metadata.util.js';
+import { getLockDeclarations, type LockDeclaration } from '../../../invocation/lock-declaration.util.js';
 import { hasTransactionHost, mayBeClsTransaction } from '../interop/nestjs-cls.adapter.js';
 import { hasTransactionalDataSource, mayBeTypeOrmTransaction } from '../interop/typeorm-transactional.adapter.js';
 

@@ -1,11 +1,12 @@
 // Uses every entry point of the package. The test bundles this file into one, and runs the bundle without node_modules.
 import 'reflect-metadata';
+import assert from 'node:assert';
 import { Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { ExpressAdapter } from '@nestjs/platform-express';
 import { TerminusModule } from '@nestjs/terminus';
 import { LockManager, LockModule } from 'nestjs-locked';
-import { CasBackend, MemoryStore } from 'nestjs-locked/backend';
+import { CasBackend } from 'nestjs-locked/backend';
 import { EtcdBackend } from 'nestjs-locked/etcd';
 import { MongoBackend } from 'nestjs-locked/mongodb';
 import { MysqlBackend } from 'nestjs-locked/mysql';
@@ -38,6 +39,7 @@ async function main() {
     sharedMemory: new SharedMemoryBackend({ buffer: SharedMemoryBackend.allocate() }),
     zooKeeper: new ZooKeeperBackend({ connect: zooKeeper }),
   };
+  assert(backends.postgres instanceof CasBackend);
   const locked = [];
   for (const [name, backend] of Object.entries(backends)) {
     const locks = new LockManager({ backend });
@@ -45,7 +47,7 @@ async function main() {
     await locks.close();
   }
   await new SqliteBackend({ file: '/nowhere/locks.sqlite' }).inspect('key').catch(({ code }) => locked.push(code));
-  await new NestLocksStore(new CasBackend({ store: new MemoryStore() })).acquire('key', 'owner', 1_000);
+  await new NestLocksStore(new MemoryBackend()).acquire('key', 'owner', 1_000);
   const cases = [];
   const runner = { describe: (_, body) => body(), it: (name) => cases.push(name) };
   describeBackendConformance({ name: 'memory', connect: () => new MemoryBackend() }, runner);

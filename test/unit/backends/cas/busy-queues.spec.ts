@@ -6,10 +6,9 @@ import {
   CasBackend,
   type CasBackendOptions,
   type CasStore,
-  type Clock,
-  MemoryStore,
-  type Random,
 } from '../../../../lib/backends/index.js';
+import { type Clock, type Random } from '../../../../lib/utils/clock.js';
+import { MemoryStore } from '../../../support/backends/memory.store.js';
 import type { PostgresBackendOptions } from '../../../../lib/backends/postgres/index.js';
 import { PostgresStore } from '../../../../lib/backends/postgres/postgres.store.js';
 import { SharedMemoryBackend, type SharedMemoryBackendOptions } from '../../../../lib/backends/shared-memory/index.js';

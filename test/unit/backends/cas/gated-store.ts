@@ -1,10 +1,5 @@
-import {
-  type CasStore,
-  type CasWrite,
-  MemoryStore,
-  type VersionedValue,
-  type WriteResult,
-} from '../../../../lib/backends/index.js';
+import { type CasStore, type CasWrite, type VersionedValue, type WriteResult } from '../../../../lib/backends/index.js';
+import { MemoryStore } from '../../../support/backends/memory.store.js';
 
 type Call = 'read' | 'write';
 

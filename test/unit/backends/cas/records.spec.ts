@@ -1,5 +1,6 @@
 import { describe, expect, it, jest } from '@jest/globals';
-import { CasBackend, type CasStore, MemoryStore } from '../../../../lib/backends/index.js';
+import { CasBackend, type CasStore } from '../../../../lib/backends/index.js';
+import { MemoryStore } from '../../../support/backends/memory.store.js';
 import { LockManager } from '../../../../lib/core/lock-manager.js';
 import { NestLocksStore } from '../../../../lib/features/integrations/nestjs-locks/index.js';
 import { countKeys } from '../../../support/conformance/memory.fixture.js';

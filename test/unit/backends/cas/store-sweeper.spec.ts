@@ -1,5 +1,5 @@
 import { describe, expect, it, jest } from '@jest/globals';
-import { MemoryStore } from '../../../../lib/backends/cas/memory.store.js';
+import { MemoryStore } from '../../../support/backends/memory.store.js';
 import { CasBackend } from '../../../../lib/backends/index.js';
 import { LockManager } from '../../../../lib/core/index.js';
 import { VirtualClock } from '../../../support/time/virtual-clock.js';

@@ -1,4 +1,5 @@
-import { type BackendClaim, CasBackend, type CasStore, MemoryStore } from '../../../../lib/backends/index.js';
+import { type BackendClaim, CasBackend, type CasStore } from '../../../../lib/backends/index.js';
+import { MemoryStore } from '../../../support/backends/memory.store.js';
 import { LockManager, type LockManagerOptions } from '../../../../lib/core/index.js';
 import { trackPromise } from '../../../support/backends/test-cluster.js';
 import { readHeads, withEdits } from '../../../support/backends/with-edits.js';

@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import { type Clock } from '../../../../lib/backends/index.js';
+import { type Clock } from '../../../../lib/utils/clock.js';
 import { MemoryBackend } from '../../../../lib/backends/memory/index.js';
 import { INTERNALS } from '../../../../lib/core/api/internals.js';
 import type { ClaimStatus } from '../../../../lib/core/contract/lock-backend.interface.js';
@@ -200,7 +200,7 @@ it('a leader that is told to stop while it pauses leaves no timer', async () => 
   const { locks } = world.process();
   const stop = new AbortController();
   const leading = trackPromise(
-    locks.runAsLeader('k', async (lock) => void (await lock.release()), { signal: stop.signal }),
+    locks.runAsLeader('k', { signal: stop.signal }, async (lock) => void (await lock.release())),
   );
   await world.clock.advance(10);
   stop.abort();

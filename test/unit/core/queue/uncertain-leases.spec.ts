@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
-import { type Clock } from '../../../../lib/backends/index.js';
+import { type Clock } from '../../../../lib/utils/clock.js';
 import { isLockError, LockManager } from '../../../../lib/core/index.js';
 import {
   type FaultyNetwork,

@@ -1,4 +1,5 @@
-import { CasBackend, MemoryStore } from '../../../../lib/backends/index.js';
+import { CasBackend } from '../../../../lib/backends/index.js';
+import { MemoryStore } from '../../../support/backends/memory.store.js';
 import { describeFullConformance } from '../../../support/conformance/describe-full-conformance.js';
 import { countKeys } from '../../../support/conformance/memory.fixture.js';
 import { WITHOUT_LOAD } from '../../../support/suites/selections.js';

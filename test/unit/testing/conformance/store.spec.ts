@@ -1,5 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
-import { type CasStore, MemoryStore, type VersionedValue } from '../../../../lib/backends/index.js';
+import { type CasStore, type VersionedValue } from '../../../../lib/backends/index.js';
+import { MemoryStore } from '../../../support/backends/memory.store.js';
 import { SharedMemoryBackend } from '../../../../lib/backends/shared-memory/index.js';
 import { SharedMemoryStore } from '../../../../lib/backends/shared-memory/shared-memory.store.js';
 import { describeStoreConformance, type TestRunner } from '../../../../lib/testing/conformance/index.js';

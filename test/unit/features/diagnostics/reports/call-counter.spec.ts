@@ -50,7 +50,7 @@ describe('a call is counted once', () => {
     ['that throws an error of the application', 'ran', () => run('a', {}, () => Promise.reject(new Error()))],
     ['of acquire', 'ran', async () => (await locks.acquire('a', { operation })).release()],
     ['of reserve', 'ran', () => locks.reserve(['a', 'b'], { operation, ttlMs: 1_000 })],
-    ['of a leader that stops', 'ran', () => locks.runAsLeader('a', done, { operation })],
+    ['of a leader that stops', 'ran', () => locks.runAsLeader('a', { operation }, done)],
     ['that tries once', 'busy', () => run(['a', 'taken'], { waitMs: 0 })],
     ['of tryAcquire', 'busy', () => locks.tryAcquire('taken', { operation })],
     ['of reserve on a taken key', 'busy', () => locks.reserve('taken', { operation, ttlMs: 1_000 })],
@@ -70,7 +70,7 @@ describe('a call is counted once', () => {
       () => run('a', { signal: AbortSignal.abort(new DOMException('', 'TimeoutError')) }),
     ],
     ['that is canceled soon', 'busy', () => run('taken', { signal: abortAfter(900) })],
-    ['of a candidate', 'busy', () => locks.runAsLeader('taken', hang, { operation, signal: abortAfter(9_000) })],
+    ['of a candidate', 'busy', () => locks.runAsLeader('taken', { operation, signal: abortAfter(9_000) }, hang)],
     ['that gives up', 'timedOut', () => run(['a', 'taken'], { waitMs: 100 })],
     ['that is canceled late', 'timedOut', () => run('taken', { signal: abortAfter(1_000) })],
     ['that still hangs after it has lost two keys', 'lost', () => run(['a', 'b'], { maxHoldMs: 100 }, hang)],
@@ -107,7 +107,7 @@ describe('a call is counted once', () => {
 it.each([false, true])('a leader that stops fails no call that it makes with reentrant: %s', async (reentrant) => {
   const work = ({ signal }: Lock): Promise<unknown> =>
     run(reentrant ? 'leader' : 'a', { reentrant }, () => once(signal, 'abort').then(() => signal.throwIfAborted()));
-  void trackPromise(locks.runAsLeader('leader', work, { operation: 'Leader.a', signal: abortAfter(1_000) }));
+  void trackPromise(locks.runAsLeader('leader', { operation: 'Leader.a', signal: abortAfter(1_000) }, work));
   await world.clock.advance(2_000);
   expect(listCalls()).toEqual(['A.a ran', 'Leader.a ran']);
 });
@@ -119,7 +119,7 @@ it('a leader whose fence keeps failing counts at once, and again every half minu
       await world.after(1_000);
     }
   };
-  void trackPromise(locks.runAsLeader('leader', work, { operation }));
+  void trackPromise(locks.runAsLeader('leader', { operation }, work));
   await world.clock.advance(29_000);
   expect(listCalls()).toEqual(['A.a failed']);
   await world.clock.advance(2_000);
@@ -131,7 +131,7 @@ it('a leader whose fence has failed long ago still counts the loss of its lock',
     lock[INTERNALS].recordFailure(new LockConfigError('refused'));
     await world.after(100_000);
   };
-  void trackPromise(locks.runAsLeader('leader', work, { operation }));
+  void trackPromise(locks.runAsLeader('leader', { operation }, work));
   await world.clock.advance(31_000);
   await world.dropQueue('leader');
   await world.clock.advance(9_000);

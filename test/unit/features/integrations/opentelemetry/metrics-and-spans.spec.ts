@@ -5,7 +5,7 @@ import { context, diag, type DiagLogger, SpanStatusCode, trace } from '@opentele
 import { type ReadableSpan } from '@opentelemetry/sdk-trace-base';
 import { LockLostError, LockManager, LockReentrancyError, LockNotAcquiredError } from 'nestjs-locked';
 import { MemoryBackend } from 'nestjs-locked/memory';
-import { observeLocks } from 'nestjs-locked/opentelemetry';
+import { observeLocks } from '../../../../../lib/features/integrations/opentelemetry/observe-locks.js';
 import { TestingBackend } from 'nestjs-locked/testing';
 import { INTERNALS } from '../../../../../lib/core/api/internals.js';
 import { SkipMonitor } from '../../../../../lib/features/jobs/engine/skip-monitor.js';

@@ -1,11 +1,6 @@
-import type { CasStore, CasWrite, Version, VersionedValue, WriteResult } from './cas-store.interface.js';
+import type { CasStore, CasWrite, Version, VersionedValue, WriteResult } from '../../../lib/backends/index.js';
 
-/**
- * A `CasStore` in the memory of one process. It is meant for tests of `CasBackend`, and as a minimal example of a
- * store. For locks within one process, use `MemoryBackend` instead.
- *
- * @experimental A minor version may change this API.
- */
+/** A `CasStore` in the memory of one process, for tests of `CasBackend`. */
 export class MemoryStore implements CasStore {
   readonly name = 'memory-store';
   private readonly values = new Map<string, VersionedValue & { readonly writtenAt: number }>();

@@ -25,7 +25,7 @@ export type CaseSelector<Tag extends string = ConformanceTag> = Tag | { readonly
  *
  * @experimental A minor version may change this API.
  */
-export interface ConformanceSelection<Tag extends string = ConformanceTag> {
+export interface CaseSelectionOptions<Tag extends string = ConformanceTag> {
   /** Runs only the cases that one of these selectors matches, such as `['records']`. Default: all cases. */
   readonly only?: readonly CaseSelector<Tag>[] | undefined;
   /** Leaves out the cases that one of these selectors matches, even if `only` selects them. Default: none. */

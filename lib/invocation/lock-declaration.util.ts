@@ -1,27 +1,7 @@
 import 'reflect-metadata';
 import type { LockConfigError } from '../errors/lock-config.error.js';
-import type { LockedOptions, LockSignal, OnBusy } from './locked-options.interface.js';
 
-const LOCKED_METADATA = 'nestjs-locked:locked';
 const DECLARATIONS_METADATA = Symbol.for('nestjs-locked:declarations');
-
-/** Describes one `@Locked` decorator of a method. See `getLockedMetadata`. */
-export interface LockedMetadata {
-  /** The key as it was passed to `@Locked`: a string, a list of strings, or a function of the method's arguments. */
-  readonly key: unknown;
-  /** The options as they were passed to `@Locked`, without defaults. */
-  readonly options: LockedOptions<OnBusy, LockSignal>;
-  /** The name of the LockModule whose locks the method uses. It is `'default'` unless the `service` option is set. */
-  readonly service: string;
-}
-
-/**
- * Returns the `@Locked` decorators of a method from bottom to top, or an empty list if it has none. This function is
- * meant for tools that inspect an application: `getLockedMetadata(Orders.prototype.ship)`.
- */
-export function getLockedMetadata(method: object): readonly LockedMetadata[] {
-  return (Reflect.getOwnMetadata(LOCKED_METADATA, method) as LockedMetadata[] | undefined) ?? [];
-}
 
 /**
  * Records one use of a lock decorator, such as `@Locked`, for LockExplorer and for `attachLockService`.
@@ -87,15 +67,13 @@ export interface StartupProblems {
  * Records a lock decorator in the metadata of its class. It is stored on its method too, so that LockExplorer finds it
  * if a mixin copies the method to another class.
  *
- * @param metadata If given, it is stored on the method, where `getLockedMetadata` finds it.
  * @internal
  */
-export function addLockDeclaration(prototype: object, declaration: LockDeclaration, metadata?: LockedMetadata): void {
+export function addLockDeclaration(prototype: object, declaration: LockDeclaration): void {
   const { method } = declaration;
   Reflect.defineMetadata(DECLARATIONS_METADATA, [...getLockDeclarations(prototype), declaration], prototype);
   if (method === undefined) return;
   Reflect.defineMetadata(DECLARATIONS_METADATA, [...getLockDeclarations(method), declaration], method);
-  if (metadata !== undefined) Reflect.defineMetadata(LOCKED_METADATA, [...getLockedMetadata(method), metadata], method);
 }
 
 /**
