@@ -13,7 +13,7 @@ import { startRedisServer } from '../../../support/servers/redis-server.js';
 import { until } from '../../../support/time/until.js';
 import type { Command, Settings } from './replica.process.js';
 
-/** A commit that has the stored formats of version 1.0. After the release, this is the commit of 1.0.0. */
+/** A commit that has the stored formats of version 1.0. After the release, use that of the previous minor version. */
 const BASELINE = process.env['BASELINE'] ?? 'b262de97';
 const SECTIONS = 100;
 
