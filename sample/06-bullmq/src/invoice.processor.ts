@@ -1,5 +1,5 @@
 import { Processor, WorkerHost } from '@nestjs/bullmq';
-import type { BeforeApplicationShutdown } from '@nestjs/common';
+import { type BeforeApplicationShutdown, Logger } from '@nestjs/common';
 import { DelayedError, type Job } from 'bullmq';
 import { LockBackendError, LockNotAcquiredError } from 'nestjs-locked';
 import { InvoicesService } from './invoices.service.js';
@@ -11,6 +11,8 @@ export interface InvoiceJob {
 /** Runs one job of each customer at a time, over all workers. Jobs of different customers run concurrently. */
 @Processor('invoices', { concurrency: 4 })
 export class InvoiceProcessor extends WorkerHost implements BeforeApplicationShutdown {
+  private readonly logger = new Logger(InvoiceProcessor.name);
+
   constructor(private readonly invoices: InvoicesService) {
     super();
   }
@@ -19,9 +21,11 @@ export class InvoiceProcessor extends WorkerHost implements BeforeApplicationShu
     try {
       return await this.invoices.write(job.data.customerId, String(job.id));
     } catch (error) {
+      // write() takes no other lock, so these two errors mean that it has not started.
       if (!(error instanceof LockNotAcquiredError || error instanceof LockBackendError)) throw error;
-      // A job that waits for its lock would block this worker, so it goes back to the queue for a moment.
-      await job.moveToDelayed(Date.now() + 50, token);
+      if (error instanceof LockBackendError) this.logger.warn(`Delaying job ${job.id}. ${error.message}`);
+      // A job that waits for its lock would block this worker, so it goes back to the queue for a random time.
+      await job.moveToDelayed(Date.now() + 500 + Math.round(Math.random() * 1_000), token);
       throw new DelayedError();
     }
   }
