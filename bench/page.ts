@@ -80,14 +80,24 @@ export function describeRun(): string {
 export function renderSection(title: string, { text, chart, rows, versions }: Section, run: string): string {
   const conditions = `${run} Versions: ${[`Node ${process.version}`, ...versions].join(', ')}.`;
   const picture = 'bars' in chart ? renderBarChart(chart) : renderLineChart(chart);
-  return [`## ${title}`, text, picture, renderTable(rows), conditions].join('\n\n');
+  return [
+    `## ${title} (Node.js ${Number.parseInt(process.versions.node)})`,
+    text,
+    picture,
+    renderTable(rows),
+    conditions,
+  ].join('\n\n');
 }
 
-/** Adds a section to the page in `file`, or replaces it. The page keeps the sections of `titles`, in this order. */
+/**
+ * Adds a section to the page in `file`, or replaces the one for the same major version of Node.js. The page keeps the
+ * sections of `titles`, in this order.
+ */
 export function writeSection(file: string, section: string, titles: readonly string[]): void {
   const existing = existsSync(file) ? readFileSync(file, 'utf8').split(/^(?=## )/m) : [];
-  const sections = titles.flatMap(
-    (title) => [section, ...existing].find((each) => each.startsWith(`## ${title}\n`))?.trimEnd() ?? [],
+  const byHeading = new Map([...existing, section].map((each) => [each.split('\n')[0], each.trimEnd()]));
+  const sections = titles.flatMap((title) =>
+    [...byHeading.values()].filter((each) => each.startsWith(`## ${title} (`)).toSorted(),
   );
   writeFileSync(file, `${[INTRODUCTION, ...sections].join('\n\n')}\n`);
 }

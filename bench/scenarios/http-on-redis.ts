@@ -4,7 +4,7 @@ import { createHttpSection } from '../http/create-http-section.js';
 import { measureApplications, type ServerUsage } from '../http/measure-applications.js';
 import type { HttpContender } from '../http/setups.js';
 import { formatEstimate, formatNumber, type Scenario } from '../page.js';
-import { difference, estimate, sum } from '../rounds.js';
+import { difference, estimate, ratio, sum } from '../rounds.js';
 import { readPackageVersions } from '../versions.js';
 
 const contenders: readonly HttpContender[] = [
@@ -47,6 +47,9 @@ function createScenario(platform: Platform): Scenario {
         samples,
         settings,
         getCells: (contender) => ({
+          'nestjs-locked, relative to it': formatEstimate(
+            ratio(samples('nestjs-locked', 'perSecond'), samples(contender, 'perSecond')),
+          ),
           'CPU added, µs': formatAdded(contender, 'cpuMicros'),
           scripts: estimate(samples(contender, 'scripts')).value.toFixed(2),
           'CPU of Redis, µs': formatEstimate(estimate(samples(contender, 'serverMicros'))),

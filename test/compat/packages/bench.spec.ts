@@ -44,10 +44,14 @@ describe('npm run bench -- --redis', () => {
     expect(readScripts('nestjs-locked')).toBeGreaterThan(0);
   });
 
-  it('replaces only the section of the scenario that it has measured', async () => {
-    const page = await runScenario('busy-key', '## A busy key\n\nOutdated.\n\n## Held locks\n\nKept.\n');
+  it('replaces only the section of the scenario and the Node.js that it has measured', async () => {
+    const outdated = `## A busy key (Node.js ${Number.parseInt(process.versions.node)})\n\nOutdated.\n\n`;
+    const kept = '## A busy key (Node.js 99)\n\nKept.\n\n## Held locks (Node.js 20)\n\nKept.\n';
+    const page = await runScenario('busy-key', outdated + kept);
     expect(page).not.toContain('Outdated.');
-    expect(page).toMatch(/^# What a lock costs\n.*\n## A busy key\n.*\n## Held locks\n\nKept\.\n$/s);
+    expect(page).toMatch(/^# What a lock costs\n/);
+    expect(page.match(/^## A busy key /gm)).toHaveLength(2);
+    expect(page.slice(-kept.length)).toBe(kept);
     // With a lock by hand, each section needs at least two commands.
     expect(readFigure(page, 'by hand', 'commands for a section')).toBeGreaterThanOrEqual(2);
   });
