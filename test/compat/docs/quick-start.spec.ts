@@ -75,6 +75,8 @@ describe.each(PROJECTS)('README in a new project of $name', ({ cli, options, ver
 
   describe('without a server', () => {
     beforeAll(async () => {
+      // The quick start uses the controller below the title.
+      await follow('nestjs-locked');
       await follow('Quick start');
       await start('npm start', terminals.ports[0]);
     }, 900_000);
@@ -98,7 +100,7 @@ describe.each(PROJECTS)('README in a new project of $name', ({ cli, options, ver
 
   describe('with two replicas on Redis', () => {
     beforeAll(async () => {
-      await follow('Skipping, LockService and LockInterceptor');
+      await follow('LockService and LockInterceptor');
       await follow('Cron jobs');
       // README says this in words.
       const lines = [
@@ -130,14 +132,6 @@ describe.each(PROJECTS)('README in a new project of $name', ({ cli, options, ver
       expect((await post(0, path.replace('ID', '+7'))).status).toBe(400);
       expect((await post(0, path.replace('ID', 'seven'))).status).toBe(400);
       expect(terminals.lines.join('\n')).not.toContain('has not found this handler');
-    });
-
-    it.each([
-      ['onBusy', '/invoices/07/refresh', '', 'Refreshed 7'],
-      ['tryAcquire', '/invoices/07/print', expect.stringContaining('The invoice is busy'), 'Printed 7'],
-    ])('skips a busy key with %s, and otherwise runs and releases', async (_, path, skipped, done) => {
-      expect(await locks.run('invoice:7', async () => (await post(0, path)).text())).toEqual(skipped);
-      for (const replica of [0, 1]) expect(await (await post(replica, path)).text()).toBe(done);
     });
 
     it('runs each tick of the cron job on one replica', async () => {
@@ -205,7 +199,7 @@ describe.each(PROJECTS)('README in a new project of $name', ({ cli, options, ver
 });
 
 function getSection(heading: string): string {
-  const section = README.split(/^## /m).find((text) => text.startsWith(`${heading}\n`));
+  const section = README.split(/^##? /m).find((text) => text.startsWith(`${heading}\n`));
   if (section === undefined) throw new Error(`README has no section "${heading}"`);
   return section;
 }
