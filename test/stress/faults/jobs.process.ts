@@ -79,6 +79,8 @@ function getKeys(job: string, { firstTick, count }: NonNullable<OutcomeEntry['ga
 function announceWrites(records: RecordStore): void {
   const [read, write] = [records.read.bind(records), records.write.bind(records)];
   const storedIds = new Set<string>();
+  /** After a conflict, the next write of an outcome begins before the end of the previous one is announced. */
+  const latestWrites = new Map<string, object | undefined>();
   const getOutcomes = (record?: { readonly value: string }) => (record && parseJobRecord(record.value)?.recent) ?? [];
   const remember = (record: StoredRecord | undefined): StoredRecord | undefined => {
     for (const { id } of getOutcomes(record)) storedIds.add(id);
@@ -89,10 +91,15 @@ function announceWrites(records: RecordStore): void {
     const keys = getOutcomes(next)
       .filter(({ id, outcome }) => !storedIds.has(id) && outcome !== 'completed')
       .flatMap(({ tick, gap }) => getKeys(name.slice(JOB_PREFIX.length), gap ?? { firstTick: tick, count: 1 }));
-    for (const key of keys) send([key, 'writing']);
+    for (const key of keys) {
+      latestWrites.set(key, next);
+      send([key, 'writing']);
+    }
     const result = await write(name, next, version);
     if (!result.ok) remember(result.current);
-    setImmediate(() => keys.forEach((key) => send([key, 'written'])));
+    setImmediate(() => {
+      for (const key of keys) if (latestWrites.get(key) === next) send([key, 'written']);
+    });
     return result;
   };
 }

@@ -75,7 +75,10 @@ const locks = app.get(LockService);
 async function giveUp(next: () => void, options: { waitMs?: number; signal?: AbortSignal }): Promise<void> {
   const key = `order:${randomUUID()}`;
   await using lock = await locks.acquire(key);
-  await locks.run(lock.key, options, () => errors.add('two holders')).catch(ignoreGivingUp);
+  // With a short wait, the default would give the server of a busy machine only two seconds.
+  await locks
+    .run(lock.key, { ...options, backendTimeoutMs: 20_000 }, () => errors.add('two holders'))
+    .catch(ignoreGivingUp);
   next();
 }
 
