@@ -3,18 +3,20 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 
-const SECTION = '## HTTP requests on Fastify and Redis\n';
+const NODE = 'Node.js 24';
+const SECTION = `## HTTP requests on Fastify and Redis (${NODE})\n`;
 /** The label of each bar, by the name of its row in the results. */
 const LABELS = {
   'no lock': 'without a lock',
   'nestjs-locked': 'nestjs-locked',
   'by hand': 'hand-written SET NX',
   redlock: 'redlock',
+  'redlock, auto-pipelining': 'redlock, auto-pipelining',
   murlock: 'murlock',
 };
 const WIDTH = 640;
-const BAR_START = 160;
-const BAR_LENGTH = 400;
+const BAR_START = 180;
+const BAR_LENGTH = 390;
 const ROW_HEIGHT = 30;
 const TITLE_HEIGHT = 48;
 
@@ -44,7 +46,7 @@ console.log(`<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 ${WIDTH} ${hei
     }
   </style>
   <rect class="card" width="${WIDTH}" height="${height}" rx="8" />
-  <text class="title" x="16" y="28">Requests per second of a Nest endpoint on Fastify and Redis (higher is better)</text>
+  <text class="title" x="16" y="28">Requests per second on Fastify, Redis and ${NODE} (higher is better)</text>
 ${bars.map(drawBar).join('\n')}
   <text class="note" x="16" y="${height - 12}">Each bar is a median. Each line goes from the slowest run to the fastest run.</text>
 </svg>`);
@@ -53,7 +55,8 @@ ${bars.map(drawBar).join('\n')}
 function readRates(name) {
   const section = results.split(SECTION)[1]?.split('\n## ')[0] ?? '';
   const match = new RegExp(`^\\| ${name} +\\| ([\\d,]+) \\(([\\d,]+) to ([\\d,]+)\\)`, 'm').exec(section);
-  if (match === null) throw new Error(`bench/RESULTS.md has no row for ${name}. Run npm run bench -- --only fastify.`);
+  if (match === null)
+    throw new Error(`bench/RESULTS.md has no row for ${name}. Run npm run bench -- --only fastify on ${NODE}.`);
   const [median, low, high] = match.slice(1).map((text) => Number(text.replaceAll(',', '')));
   return { median, low, high };
 }

@@ -119,6 +119,15 @@ describe('README', () => {
     expect(readFileSync(join(ROOT, 'docs/images/benchmark.svg'), 'utf8')).toBe(stdout);
   });
 
+  it('quotes the longest waits of bench/RESULTS.md', () => {
+    const [, own, other, node] = /was (\d+) ms, against (\d+) ms with redlock \(Redis, (.+?)\)/.exec(readme) ?? [];
+    const [, section = ''] = read('bench/RESULTS.md').split(`## A busy key (${node})`);
+    const rows = section.split('\n').map((line) => line.split('|').map((cell) => cell.trim()));
+    const column = rows.map((cells) => cells.indexOf('longest wait, ms')).find((index) => index > 0) ?? 0;
+    const readWait = (name: string) => Number.parseFloat(rows.find((cells) => cells[1] === name)?.[column] ?? '');
+    expect(['nestjs-locked', 'redlock'].map((name) => readWait(name).toFixed())).toEqual([own, other]);
+  });
+
   it('names only commands that exist', () => {
     const blocks = Array.from(readme.matchAll(/^```sh\n([\s\S]*?)^```$/gm), ([, block]) => block!.trim().split('\n'));
     // quick-start.spec.ts runs the lines with curl.

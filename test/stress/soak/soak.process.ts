@@ -75,7 +75,7 @@ const locks = app.get(LockService);
 async function giveUp(next: () => void, options: { waitMs?: number; signal?: AbortSignal }): Promise<void> {
   const key = `order:${randomUUID()}`;
   await using lock = await locks.acquire(key);
-  // With a short wait, the default would give the server of a busy machine only two seconds.
+  // With a short wait, the default would give the server of a busy machine only about a second.
   await locks
     .run(lock.key, { ...options, backendTimeoutMs: 20_000 }, () => errors.add('two holders'))
     .catch(ignoreGivingUp);
