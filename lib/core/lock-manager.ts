@@ -3,6 +3,7 @@ import { LockConfigError } from '../errors/lock-config.error.js';
 import { LockNotAcquiredError } from '../errors/lock-not-acquired.error.js';
 import { quote } from '../errors/messages.js';
 import { type ClockDependencies, systemClock, systemRandom } from '../utils/clock.js';
+import { INSPECT } from '../utils/logging.js';
 import { TransientMap } from '../utils/transient-map.js';
 import {
   assertOptionsObject,
@@ -422,6 +423,16 @@ export class LockManager {
    */
   close(): Promise<void> {
     return this.lifecycle.close();
+  }
+
+  /** @internal Returns what a logger prints. */
+  toJSON(): object {
+    return { ...this.origin };
+  }
+
+  /** @internal */
+  [INSPECT](): object {
+    return this.toJSON();
   }
 
   private async acquireWithDefaults(

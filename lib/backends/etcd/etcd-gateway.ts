@@ -3,6 +3,7 @@ import { Agent as HttpsAgent, request as httpsRequest } from 'node:https';
 import { createBackendClosedError } from '../../errors/lock-config.error.js';
 import { NotSentError, toNotSentError } from '../../errors/not-sent.error.js';
 import { type Clock, systemClock } from '../../utils/clock.js';
+import { hideFromLoggers } from '../../utils/logging.js';
 import { ResponseTimeouts } from '../../utils/response-timeouts.js';
 import { type Timer, TimerHeap } from '../../utils/timer-heap.js';
 import {
@@ -122,6 +123,7 @@ export class EtcdGateway {
     this.callAgent = createAgent({ keepAlive: true, keepAliveMsecs: KEEP_ALIVE_DELAY_MS, maxSockets: MAX_CONNECTIONS });
     this.streamAgent = createAgent({});
     this.token = new EtcdAuthToken(() => this.logIn(), clock);
+    hideFromLoggers(this, 'settings', 'callAgent', 'streamAgent', 'token');
     this.timeouts = new ResponseTimeouts(clock);
     this.timers = new TimerHeap(clock);
     // Start with a random member, so that not all clients use the same one.

@@ -14,6 +14,7 @@ import type { RecordStore } from '../../core/contract/record-store.interface.js'
 import { SharingSet } from '../../core/contract/sharing-set.js';
 import { LockLostError } from '../../errors/lock-lost.error.js';
 import { type Clock, systemClock } from '../../utils/clock.js';
+import { INSPECT } from '../../utils/logging.js';
 import { CLOCK_RULE, type OptionRules, validateOptions } from '../../utils/validate-options.js';
 import { ExpiringKeys } from './expiring-keys.js';
 import { MemoryRecords } from './memory-records.js';
@@ -88,6 +89,16 @@ export class MemoryBackend implements LockBackend {
     this.clock = dependencies.clock ?? systemClock;
     this.shouldExpire = dependencies.expires ?? false;
     this.records = new MemoryRecords(this.clock);
+  }
+
+  /** @internal Returns what a logger prints. */
+  toJSON(): object {
+    return { backend: this.name };
+  }
+
+  /** @internal */
+  [INSPECT](): object {
+    return this.toJSON();
   }
 
   claim(request: ClaimRequest): BackendClaim {

@@ -2,6 +2,7 @@ import type { Db, Document, MongoClient } from 'mongodb';
 import { createBackendClosedError } from '../../errors/lock-config.error.js';
 import { isLockError } from '../../errors/lock.error.js';
 import { toNotSentError } from '../../errors/not-sent.error.js';
+import { hideFromLoggers } from '../../utils/logging.js';
 import { ResponseTimeouts } from '../../utils/response-timeouts.js';
 import { WaitGroup } from '../../utils/wait-group.js';
 import { waitWithTimeout } from '../../utils/wait-with-timeout.js';
@@ -98,6 +99,7 @@ export class MongoConnection {
       minPoolSize: 0,
       waitQueueTimeoutMS: this.timeoutMs,
     });
+    hideFromLoggers(this, 'current');
   }
 
   /** The write concern with which a write survives a restart and a failover. It is valid after `describeServer`. */

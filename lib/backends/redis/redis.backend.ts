@@ -8,6 +8,7 @@ import type {
 } from '../../core/contract/lock-backend.interface.js';
 import type { RecordStore } from '../../core/contract/record-store.interface.js';
 import { type ClockDependencies, systemClock, systemRandom } from '../../utils/clock.js';
+import { INSPECT } from '../../utils/logging.js';
 import { ResponseTimeouts } from '../../utils/response-timeouts.js';
 import { CLUSTER_BUCKET_COUNT, getClusterBucketIndex } from './cluster-buckets.js';
 import { createIoredisDriver, loadIoredis } from './drivers/ioredis.driver.js';
@@ -105,6 +106,16 @@ export class RedisBackend implements LockBackend {
 
   get notes(): readonly string[] {
     return this.checker.notes;
+  }
+
+  /** @internal Returns what a logger prints. */
+  toJSON(): object {
+    return { backend: this.name };
+  }
+
+  /** @internal */
+  [INSPECT](): object {
+    return this.toJSON();
   }
 
   claim(request: ClaimRequest): BackendClaim {

@@ -6,6 +6,7 @@ import type {
 } from '../../core/contract/lock-backend.interface.js';
 import { countHolders } from '../../core/contract/lock-mode.js';
 import type { RecordStore } from '../../core/contract/record-store.interface.js';
+import { INSPECT } from '../../utils/logging.js';
 import { ResponseTimeouts } from '../../utils/response-timeouts.js';
 import { decodeNodeName, encodeNodeName, parseClaimData, parseQueue } from './node-names.js';
 import { QueueReaper } from './queue-reaper.js';
@@ -74,6 +75,16 @@ export class ZooKeeperBackend implements LockBackend {
     };
     this.context = this.createContext();
     this.records = new ZooKeeperRecords(settings.root, () => this.context.sessions, resolvedDependencies.clock);
+  }
+
+  /** @internal Returns what a logger prints. */
+  toJSON(): object {
+    return { backend: this.name };
+  }
+
+  /** @internal */
+  [INSPECT](): object {
+    return this.toJSON();
   }
 
   claim(request: ClaimRequest): BackendClaim {

@@ -4,6 +4,7 @@ import { LockLostError, LOSS_DESCRIPTIONS, type LossReason } from '../../errors/
 import { LockNotAcquiredError } from '../../errors/lock-not-acquired.error.js';
 import { type LockError, markThrownByBody } from '../../errors/lock.error.js';
 import { allowManyListeners } from '../../utils/abort.js';
+import { INSPECT } from '../../utils/logging.js';
 import { Semaphore } from '../../utils/semaphore.js';
 import type { Timer } from '../../utils/timer-heap.js';
 import { INTERNALS, type LockInternals } from '../api/internals.js';
@@ -246,6 +247,15 @@ export abstract class LockHandle implements Lock, LockInternals {
 
   disableDispose(): void {
     this[Symbol.asyncDispose] = async () => undefined;
+  }
+
+  /** Returns what a logger prints. */
+  toJSON(): object {
+    return { key: this.key, held: this.held };
+  }
+
+  [INSPECT](): object {
+    return this.toJSON();
   }
 
   private finishRelease(): void {

@@ -117,7 +117,7 @@ describe('sessions on ZooKeeper', () => {
     async () => {
       const auth = { user: 'locks', password: 'secret' };
       const backend = new ZooKeeperBackend({ connect: zooKeeper.server.connect, auth });
-      expect(inspect(backend, { depth: Infinity, showHidden: true })).not.toContain('secret');
+      expect(inspect(backend, { depth: Infinity, showHidden: true, customInspect: false })).not.toContain('secret');
       expect(JSON.stringify(backend)).not.toContain('secret');
       const mistyped = { connect: 'a:2181,locks:secret@b:2181' };
       expect(() => new ZooKeeperBackend(mistyped)).toThrow('its server 2 does not');
