@@ -5,6 +5,7 @@ import {
   Logger,
   type InjectionToken,
   Module,
+  type NestModule,
   type Provider,
   type Type,
 } from '@nestjs/common';
@@ -25,6 +26,7 @@ import { createReporterProvider } from './features/diagnostics/process-reporter.
 import { JobExplorer } from './features/jobs/job.explorer.js';
 import { JobScheduler } from './features/jobs/scheduling/job-scheduler.js';
 import { TransactionExplorer } from './features/transactions/discovery/transaction.explorer.js';
+import { LockErrorDispatchFilter } from './filters/lock-error-dispatch.filter.js';
 import { LockErrorFilter } from './filters/lock-error.filter.js';
 import { orderLifecycleHooks } from './interop/nest-core.adapter.js';
 import { provideOnce } from './interop/provide-once.util.js';
@@ -100,9 +102,19 @@ class LockDrainModule {}
     { provide: APP_FILTER, useClass: LockErrorFilter },
   ],
 })
-class LockCoreModule {
+class LockCoreModule implements NestModule {
+  /**
+   * Nest calls this hook after `useGlobalFilters()`, and before it reads the routes. It is not a method, because Nest's
+   * preview mode would call a method without having called the constructor.
+   */
+  readonly configure = (): void =>
+    this.application.addGlobalFilter(new LockErrorDispatchFilter([...this.application.getGlobalFilters()]));
+
   /** Sets the order of the hooks of these three modules, which would otherwise depend on the order of imports. */
-  constructor(@Inject(ModulesContainer) modules: ModulesContainer) {
+  constructor(
+    @Inject(ModulesContainer) modules: ModulesContainer,
+    @Inject(ApplicationConfig) private readonly application: ApplicationConfig,
+  ) {
     orderLifecycleHooks(modules, { explorer: LockExplorerModule, core: LockCoreModule, drain: LockDrainModule });
   }
 }

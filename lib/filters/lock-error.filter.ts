@@ -1,3 +1,4 @@
+import { ServerResponse } from 'node:http';
 import { isNativeError } from 'node:util/types';
 import {
   type ArgumentsHost,
@@ -16,7 +17,7 @@ import type { LockNotAcquiredError } from '../errors/lock-not-acquired.error.js'
 import { isLockError, type LockError, type LockErrorCode, wasThrownByBody } from '../errors/lock.error.js';
 import { getLockModules } from '../get-lock-modules.util.js';
 import { findGrpcCall, type GrpcCall } from '../interop/microservices.adapter.js';
-import { catchesError, getGlobalFilters } from '../interop/nest-core.adapter.js';
+import { getCaughtTypes, getGlobalFilters, matchesError } from '../interop/nest-core.adapter.js';
 
 /** The `HttpStatus` enum of Nest 10 does not have this status. */
 const HTTP_STATUS_LOCKED = 423;
@@ -48,11 +49,18 @@ const GRPC_STATUS = { RESOURCE_EXHAUSTED: 8, FAILED_PRECONDITION: 9, ABORTED: 10
 /** The requests whose error has gone to a filter of the application, which may pass it back to a LockErrorFilter. */
 const delegatedHosts = new WeakSet<ArgumentsHost>();
 
+/** Marks `AnyLockError`, and thereby the filters of every copy of this package. */
+const ANY_LOCK_ERROR = Symbol.for('nestjs-locked:AnyLockError');
+
 /**
  * Makes `@Catch` match every lock error. `@Catch` uses `instanceof`, and `instanceof LockError` is false for the errors
  * of another copy of this package.
+ *
+ * @internal
  */
-class AnyLockError {
+export class AnyLockError {
+  static readonly [ANY_LOCK_ERROR] = true;
+
   static [Symbol.hasInstance](error: unknown): boolean {
     return isLockError(error);
   }
@@ -73,10 +81,11 @@ class AnyLockError {
  * The `errorResponseFactory` option of LockModule customizes these responses. They are sent over HTTP, RPC, WebSockets
  * and GraphQL. Over gRPC, the three statuses become ABORTED, UNAVAILABLE and INTERNAL. On other transports, the caller
  * receives the error itself. `docs/errors.md` describes each format. It also explains where Nest needs
- * `@UseFilters(LockErrorFilter)`, and which of your own filters run first.
+ * `@UseFilters(LockErrorFilter)`.
  *
- * If an HTTP response would have the status 500, and the application has a global catch-all filter, that filter
- * receives the error instead. It then responds, logs and reports as for any other unexpected error.
+ * Over HTTP, the global filters of the application receive the response as an `HttpException`, whose non-enumerable
+ * `cause` is the lock error. A filter that names a lock error in `@Catch` receives the error itself. So does a
+ * catch-all filter if the status is 500. It then responds, logs and reports as for any other unexpected error.
  *
  * LockBackendError is logged as a warning. LockNotAcquiredError is logged (as a warning) only for RPC, because the
  * sender of an RPC event receives no response. All other lock errors are logged as errors.
@@ -98,49 +107,12 @@ export class LockErrorFilter extends BaseExceptionFilter {
     // If the filter returns undefined, Nest rethrows the error.
     if (!['http', 'rpc', 'ws', 'graphql'].includes(transport)) return undefined;
     const response = this.createResponse(error);
-    const isUnexpected = transport === 'http' && response.status === HttpStatus.INTERNAL_SERVER_ERROR;
-    const filter = isUnexpected ? this.findApplicationFilter(error, host) : undefined;
-    if (filter === undefined) return this.respond(error, host, response);
-    void this.delegate(filter, error, host, response);
-  }
-
-  /** Returns the global filter that Nest would choose if this filter did not exist. */
-  private findApplicationFilter(error: LockError, host: ArgumentsHost): ExceptionFilter | undefined {
-    if (delegatedHosts.has(host)) return undefined;
-    const filters = getGlobalFilters(this.application, host.switchToHttp().getRequest<object>());
-    return filters.findLast((filter) => catchesError(filter, error));
-  }
-
-  /** Lets a filter of the application respond to an HTTP request. Sends `fallback` if that filter cannot do so. */
-  private async delegate(
-    filter: ExceptionFilter,
-    error: LockError,
-    host: ArgumentsHost,
-    fallback: LockErrorResponse,
-  ): Promise<void> {
-    delegatedHosts.add(host);
-    try {
-      const result: unknown = await filter.catch(error, host);
-      // A filter that was written for RPC or GraphQL returns its response, and leaves an HTTP request unanswered.
-      if (!isObservable(result) && !isNativeError(result)) return;
-    } catch (filterError) {
-      if (filterError !== error) this.lockLogger.error(filterError);
-    }
-    this.respond(error, host, fallback);
-  }
-
-  private respond(error: LockError, host: ArgumentsHost, response: LockErrorResponse): Observable<undefined> | void {
-    const transport = host.getType<string>();
+    if (transport === 'http') return this.catchOverHttp(error, host, response);
     this.logUnlessExpected(error, transport);
     const { status, code, message, retryAfterSeconds, details } = response;
     const fields = { code, ...(retryAfterSeconds !== undefined && { retryAfterSeconds }), ...details };
     // Produce the formats of RpcException, WsException and GraphQLError without importing their packages.
     switch (transport) {
-      case 'http': {
-        if (retryAfterSeconds !== undefined) this.setRetryAfter(host, retryAfterSeconds);
-        const body = { statusCode: status, message, code, ...details };
-        return super.catch(new HttpException(body, status, { cause: error }), host);
-      }
       case 'rpc': {
         const call = findGrpcCall(host);
         if (call !== undefined) return sendGrpcError(host, call, { code: toGrpcStatus(status), message });
@@ -153,10 +125,74 @@ export class LockErrorFilter extends BaseExceptionFilter {
     }
   }
 
+  /** Passes the lock error itself to a filter of the application that expects it, or else responds. */
+  private catchOverHttp(error: LockError, host: ArgumentsHost, response: LockErrorResponse): void {
+    const respond = (): void => this.respondOverHttp(error, host, response);
+    const filter = this.findApplicationFilters(error, host).at(-1);
+    const isUnexpected = response.status === HttpStatus.INTERNAL_SERVER_ERROR;
+    if (filter !== undefined && (isUnexpected || namesError(filter, error)))
+      this.delegate(filter, error, host, respond);
+    else respond();
+  }
+
+  /** Converts the response to an HttpException, which a filter of the application or Nest's own filter sends. */
+  private respondOverHttp(error: LockError, host: ArgumentsHost, response: LockErrorResponse): void {
+    const { status, code, message, retryAfterSeconds, details } = response;
+    this.logUnlessExpected(error, 'http');
+    if (retryAfterSeconds !== undefined) this.setRetryAfter(host, retryAfterSeconds);
+    const exception = new HttpException({ statusCode: status, message, code, ...details }, status);
+    // Nest's option `cause` is enumerable, so a filter that sends the whole exception would reveal the key.
+    Object.defineProperty(exception, 'cause', { value: error, enumerable: false, writable: true, configurable: true });
+    const send = (): void => super.catch(exception, host);
+    const filter = this.findApplicationFilters(exception, host).findLast((each) => !(each instanceof LockErrorFilter));
+    if (filter !== undefined) this.delegate(filter, exception, host, send);
+    else send();
+  }
+
+  /** Returns the other global filters that match an error. Nest would choose the last one. */
+  private findApplicationFilters(error: Error, host: ArgumentsHost): ExceptionFilter[] {
+    if (delegatedHosts.has(host)) return [];
+    return getGlobalFilters(this.application, host.switchToHttp().getRequest<object>()).filter(
+      (filter) =>
+        matchesError(filter, error) &&
+        !getCaughtTypes(filter).some((type) => ANY_LOCK_ERROR in type) &&
+        // A subclass may have its own `@Catch`. Compare the classes, because Nest may have a Proxy of this instance.
+        Object.getPrototypeOf(filter) !== Object.getPrototypeOf(this),
+    );
+  }
+
+  /** Lets a filter of the application respond to an HTTP request. Calls `fallback` if that filter cannot do so. */
+  private delegate(filter: ExceptionFilter, error: Error, host: ArgumentsHost, fallback: () => void): void {
+    delegatedHosts.add(host);
+    const onResult = (result: unknown): void => {
+      // A filter that was written for RPC or GraphQL returns its response, and leaves an HTTP request unanswered.
+      if (isObservable(result) || isNativeError(result)) fallback();
+    };
+    const onError = (filterError: unknown): void => {
+      if (filterError !== error) this.lockLogger.error(filterError);
+      fallback();
+    };
+    let result: unknown;
+    try {
+      result = filter.catch(error, host);
+    } catch (filterError) {
+      // The filter has converted the error. Nest's exception layer passes the new one to the global filters.
+      if (filterError instanceof HttpException && filterError !== error) throw filterError;
+      result = Promise.reject(filterError);
+    }
+    // The fallback can throw if the filter has responded after all, which must not end the process.
+    Promise.resolve(result)
+      .then(onResult, onError)
+      .catch((fallbackError: unknown) => this.lockLogger.error(fallbackError));
+  }
+
   private setRetryAfter(host: ArgumentsHost, seconds: number): void {
     const adapter = this.httpAdapterHost?.httpAdapter;
     const response: unknown = host.getArgByIndex(1);
-    if (adapter?.isHeadersSent(response) === false) adapter.setHeader(response, 'Retry-After', String(seconds));
+    const value = String(seconds);
+    // A middleware has the response of Node.js, which the Fastify adapter accepts only since Nest 12.
+    if (response instanceof ServerResponse && !response.headersSent) response.setHeader('Retry-After', value);
+    else if (adapter?.isHeadersSent(response) === false) adapter.setHeader(response, 'Retry-After', value);
   }
 
   private createResponse(error: LockError): LockErrorResponse {
@@ -179,6 +215,11 @@ export class LockErrorFilter extends BaseExceptionFilter {
     // The sender of an RPC event receives no response, and the filter cannot distinguish events from messages.
     else if (transport === 'rpc') this.lockLogger.warn(error.message);
   }
+}
+
+/** Returns whether the `@Catch` of a filter has a class of the error that is more specific than `Error`. */
+function namesError(filter: ExceptionFilter, error: LockError): boolean {
+  return getCaughtTypes(filter).some((type) => error instanceof type && !(new Error() instanceof type));
 }
 
 /** Returns the response that is sent unless `errorResponseFactory` replaces it. */

@@ -11,7 +11,7 @@
  * | `INTERCEPTORS_METADATA`                                   | tracking the handlers of a LockInterceptor       |
  * | `SSE_METADATA`                                            | ending the wait of a disconnected `@Sse` client  |
  * | `PATH_METADATA`                                           | keeping the order of the routes                  |
- * | `FILTER_CATCH_EXCEPTIONS`, `getGlobalRequestFilters`      | passing the status 500 to a catch-all filter     |
+ * | `FILTER_CATCH_EXCEPTIONS`, `getGlobalRequestFilters`      | passing a lock error to another global filter    |
  * | `getGlobalGuards`, `getGlobalRequestGuards`               | the advice of the dashboard about global guards  |
  * | `getGlobalInterceptors`, `getGlobalRequestInterceptors`   | delaying the headers of a locked `@Sse` method   |
  * | `SELF_DECLARED_DEPS_METADATA`, `OPTIONAL_DEPS_METADATA`,  | finding the classes that inject a lock service   |
@@ -153,13 +153,17 @@ export function isSseHandler(method: object): boolean {
   return Reflect.hasMetadata(SSE_METADATA, method);
 }
 
-/**
- * Returns whether a filter catches all errors, or a class that the error extends. Unlike Nest, this function ignores
- * `Symbol.hasInstance`, so it returns false for the filters of every copy of this package.
- */
-export function catchesError(filter: ExceptionFilter, error: Error): boolean {
-  const types = (Reflect.getMetadata(FILTER_CATCH_EXCEPTIONS, filter.constructor) as Type[] | undefined) ?? [];
-  return types.length === 0 || types.some((type) => Function.prototype[Symbol.hasInstance].call(type, error));
+/** Returns the classes in the `@Catch` decorator of a filter. Nest 12 also stores them on the prototype. */
+export function getCaughtTypes(filter: ExceptionFilter): readonly Type[] {
+  const read = (target: object) => Reflect.getMetadata(FILTER_CATCH_EXCEPTIONS, target) as Type[] | undefined;
+  return read(filter) ?? read(filter.constructor) ?? [];
+}
+
+/** Returns whether Nest would give the error to a global filter. It ignores a class in place of an instance. */
+export function matchesError(filter: ExceptionFilter, error: Error): boolean {
+  if (typeof filter?.catch !== 'function') return false;
+  const types = getCaughtTypes(filter);
+  return types.length === 0 || types.some((type) => error instanceof type);
 }
 
 /** Returns the global filters of an HTTP request, with its request-scoped ones. Nest tries the last one first. */

@@ -1,29 +1,6 @@
-import { join } from 'node:path';
-import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
-import { type Dependencies, Installation, pack } from '../../support/processes/installation.js';
+import { describe, expect, it } from '@jest/globals';
 import { findFreePort } from '../../support/servers/free-port.js';
-
-const packed = new Installation();
-let tarball: string;
-beforeAll(() => void (tarball = pack(packed.folder)));
-afterAll(() => packed.remove());
-
-/** Installs an application for the current `describe`. Returns a function that runs one of its scripts. */
-function useApplication(dependencies: Dependencies, files: readonly string[]): (...args: string[]) => unknown {
-  const installation = new Installation();
-  beforeAll(() => {
-    const peers = { 'reflect-metadata': '0.2.2', rxjs: '7.8.2' };
-    installation.install({ ...peers, ...dependencies, 'nestjs-locked': `file:${tarball}` });
-    for (const file of ['decorate.mjs', ...files])
-      installation.copy(join(import.meta.dirname, 'application', file), file);
-  });
-  afterAll(() => installation.remove());
-  return (...args) => JSON.parse(installation.run(...args));
-}
-
-function withVersion(version: string, scope: string, names: readonly string[]): Dependencies {
-  return Object.fromEntries(names.map((name) => [`${scope}/${name}`, version]));
-}
+import { useApplication, withVersion } from './use-application.js';
 
 describe('a method that returns its handler', () => {
   const run = useApplication(
