@@ -5,6 +5,9 @@ import { ScheduleModule } from '@nestjs/schedule';
 import { JobScheduler, LockModule } from 'nestjs-locked';
 import { MemoryBackend } from 'nestjs-locked/memory';
 import { BackupsService } from '../../../docs/snippets/task-scheduling/backups.service.js';
+import { CatalogClient } from '../../../docs/snippets/task-scheduling/catalog.client.js';
+import { CatalogService } from '../../../docs/snippets/task-scheduling/catalog.service.js';
+import { FeedsService } from '../../../docs/snippets/task-scheduling/feeds.service.js';
 import { ImportsService } from '../../../docs/snippets/task-scheduling/imports.service.js';
 import { NewsletterService } from '../../../docs/snippets/task-scheduling/newsletter.service.js';
 import { reportJobErrors } from '../../../docs/snippets/task-scheduling/report-job-errors.js';
@@ -32,6 +35,10 @@ async function startTwoReplicas({ imports = [], providers = [] }: ModuleMetadata
   return start();
 }
 
+function sleepMinutes(minutes: number): Promise<void> {
+  return new Promise((resolve) => setTimeout(resolve, minutes * 60_000));
+}
+
 it('runs each tick of a cron job on one replica, and a manual call without a tick', async () => {
   const app = await startTwoReplicas({ imports: [ScheduleModule.forRoot()], providers: [ReportsService] });
   await advanceSeconds(12);
@@ -56,6 +63,34 @@ it('skips a tick during an earlier run, and a manual call too', async () => {
   await app.get(ImportsService).importOrders();
   await advanceSeconds(30);
   expect(log.getMessages(ImportsService).filter((message) => message === 'Importing orders')).toHaveLength(1);
+});
+
+it('skips the ticks during a run that hangs only until its maxHoldMs, and aborts its signal', async () => {
+  const importFeed = jest.fn<CatalogClient['importFeed']>().mockReturnValueOnce(sleepMinutes(8));
+  const providers = [FeedsService, { provide: CatalogClient, useValue: { importFeed } }];
+  await startTwoReplicas({ imports: [ScheduleModule.forRoot()], providers });
+  await advanceSeconds(5.5 * 60);
+  expect(importFeed.mock.calls.map(([signal]) => signal?.aborted)).toEqual([false]);
+  await advanceSeconds(2 * 60);
+  expect(importFeed.mock.calls.slice(0, 2).map(([signal]) => signal?.aborted)).toEqual([true, false]);
+  await advanceSeconds(40);
+});
+
+it('lets a nightly job wait for a frequent one, which skips its ticks until the nightly job has ended', async () => {
+  jest.setSystemTime(new Date('2026-01-01T23:54:50Z'));
+  const starts: string[] = [];
+  const minutes = [6, 5, 0];
+  const work = (name: string) => (): Promise<void> => {
+    starts.push(`${name} ${new Date().toISOString().slice(11, 16)}`);
+    return sleepMinutes(minutes.shift() ?? 0);
+  };
+  const useValue = { update: work('update'), rebuild: work('rebuild') };
+  await startTwoReplicas({
+    imports: [ScheduleModule.forRoot()],
+    providers: [CatalogService, { provide: CatalogClient, useValue }],
+  });
+  await advanceSeconds(15.5 * 60);
+  expect(starts).toEqual(['update 23:55', 'rebuild 00:01', 'update 00:10']);
 });
 
 it('passes the error of a job to an error tracker', async () => {
