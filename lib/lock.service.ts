@@ -1,7 +1,9 @@
 import 'reflect-metadata';
-import { Injectable, SetMetadata } from '@nestjs/common';
+import { Injectable, Logger, SetMetadata } from '@nestjs/common';
 import { INTERNALS } from './core/api/internals.js';
+import type { LeaderOptions } from './core/api/lock-options.interface.js';
 import { LockManager } from './core/lock-manager.js';
+import { quote } from './errors/messages.js';
 import { LOCK_SERVICE_METADATA } from './lock.constants.js';
 import { LossLogger } from './loss-logger.js';
 
@@ -30,6 +32,16 @@ export class LockService extends LockManager {
    * @internal
    */
   readonly lossLogger = new LossLogger(this);
+
+  /** @internal */
+  protected override logLeaderError(error: unknown, key: string, options: LeaderOptions): void {
+    try {
+      new Logger(options.operation ?? `Leader of ${quote(key)}`).error(error);
+    } catch {
+      // A JSON logger throws for a circular value, which must not end the election.
+      super.logLeaderError(error, key, options);
+    }
+  }
 }
 
 /**

@@ -206,7 +206,8 @@ export class LockManager {
    * `lock.signal` aborts when the leader has to stop: the lock was lost, `options.signal` aborted, or the lock manager
    * is closing. Stop your work then, and return from `body`. The next leader starts when `body` has returned or the
    * backend has let the key expire. After a loss, this process competes again, and may call `body` again.
-   * `lock.signal` also aborts after `body` has returned, which stops any background work.
+   * `lock.signal` also aborts after `body` has returned, which stops any background work. After a request to stop,
+   * `lock.held` is false, but `fence` passes for as long as this process has the key.
    *
    * ```ts
    * await locks.runAsLeader('invoices', async (lock) => {
@@ -217,8 +218,11 @@ export class LockManager {
    * Resolves when `body` returns while this process is still the leader, when `options.signal` aborts, or when the lock
    * manager closes. If the backend does not respond, this method keeps retrying.
    *
-   * @throws the error of `body`.
-   * @throws LockConfigError if the key or an option is invalid.
+   * If `body` throws, or the backend refuses its configuration, this process competes again after one second. So use
+   * `run` for work that must not be repeated. LockService logs the error, and LockManager emits a process warning.
+   *
+   * @throws LockConfigError if the key or an option is invalid, or if `isInTransaction` reports a transaction.
+   * @throws LockReentrancyError if the running code already holds the key.
    */
   runAsLeader(key: string, body: Body<unknown>): Promise<void>;
   runAsLeader(key: string, options: LeaderOptions, body: Body<unknown>): Promise<void>;
@@ -228,7 +232,7 @@ export class LockManager {
     maybeBody?: Body<unknown>,
   ): Promise<void> {
     const { options = NO_OPTIONS, body } = resolveCallbackArguments('runAsLeader', optionsOrBody, maybeBody);
-    await runAsLeader(this, this.runtime, key, options, body);
+    await runAsLeader(this, this.runtime, key, options, body, (error) => this.logLeaderError(error, key, options));
   }
 
   /**
@@ -433,6 +437,15 @@ export class LockManager {
   /** @internal */
   [INSPECT](): object {
     return this.toJSON();
+  }
+
+  /** @internal */
+  protected logLeaderError(error: unknown, key: string, _options: LeaderOptions): void {
+    const { message = typeof error === 'string' ? error : typeof error, stack }: Partial<Error> = Object(error);
+    process.emitWarning(`runAsLeader(${quote(key)}) has caught an error: ${message}`, {
+      type: 'LockLeaderWarning',
+      detail: stack,
+    });
   }
 
   private async acquireWithDefaults(

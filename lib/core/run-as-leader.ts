@@ -1,11 +1,14 @@
 import { LockBackendError } from '../errors/lock-backend.error.js';
 import { LockLostError } from '../errors/lock-lost.error.js';
 import { LockNotAcquiredError } from '../errors/lock-not-acquired.error.js';
+import { LockReentrancyError } from '../errors/lock-reentrancy.error.js';
 import { onAbort } from '../utils/abort.js';
 import { getRetryDelayMs } from '../utils/backoff.js';
 import { sleep } from '../utils/sleep.js';
 import { type OptionRules, validateOptions } from '../utils/validate-options.js';
+import { isRefusal } from './api/assert-not-in-transaction.js';
 import { INTERNALS } from './api/internals.js';
+import { normalizeKeys } from './api/keys.js';
 import type { LeaderOptions, RunOptions } from './api/lock-options.interface.js';
 import type { Body, Lock } from './api/lock.interface.js';
 import { IS_LEADER, RUN_OPTION_RULES } from './api/options.js';
@@ -17,6 +20,11 @@ const LEADER_OPTION_RULES: OptionRules<LeaderOptions> = {
   operation: RUN_OPTION_RULES.operation,
 };
 
+/** The delay before a process competes again after an error, in milliseconds. */
+const ERROR_DELAY_MS = 1_000;
+/** These errors can occur in any election before the body starts, so they are not logged. */
+const EXPECTED_ERRORS = [LockBackendError, LockNotAcquiredError, LockLostError];
+
 const TERM_OPTIONS = { reentrant: true, onLost: 'ignore', [IS_LEADER]: true } as const;
 
 /**
@@ -27,8 +35,8 @@ const TERM_OPTIONS = { reentrant: true, onLost: 'ignore', [IS_LEADER]: true } as
 type TermResult = 'completed' | 'stopped' | { readonly error: unknown };
 
 /**
- * Competes for the leadership again and again, until a term completes or throws, the caller's signal aborts, or the
- * shutdown begins. See `LockManager.runAsLeader`.
+ * Competes for the leadership again and again, until a term completes, the caller's signal aborts, or the shutdown
+ * begins. See `LockManager.runAsLeader`.
  */
 export async function runAsLeader(
   locks: { run<T>(key: string, options: RunOptions, body: Body<T>): Promise<T> },
@@ -36,7 +44,9 @@ export async function runAsLeader(
   key: string,
   options: LeaderOptions,
   body: Body<unknown>,
+  logError: (error: unknown) => void,
 ): Promise<void> {
+  normalizeKeys(key);
   validateOptions(options, LEADER_OPTION_RULES);
   const stop = new AbortController();
   const abort = (reason: unknown): void => stop.abort(reason);
@@ -52,7 +62,7 @@ export async function runAsLeader(
   try {
     while (!stop.signal.aborted) {
       let result: TermResult | undefined;
-      let termStartedAt = 0;
+      let termStartedAt: number | undefined;
       try {
         // Acquire the key a second time, reentrantly, and give the body the inner lock. Ending that lock tells the body
         // to stop, while the outer lock keeps the key until the body has really stopped.
@@ -62,22 +72,25 @@ export async function runAsLeader(
         });
       } catch (error) {
         if (stop.signal.aborted) return;
-        // These errors occur before the body starts, so compete again. An error of the body is in `result` instead.
-        const retryable = [LockBackendError, LockNotAcquiredError, LockLostError];
-        if (!retryable.some((errorClass) => error instanceof errorClass)) throw error;
+        // Only the first attempt can show a mistake of the caller. An error of the body is in `result` instead.
+        if (failures === 0 && (error instanceof LockReentrancyError || isRefusal(error))) throw error;
+        if (!EXPECTED_ERRORS.some((errorClass) => error instanceof errorClass)) result = { error };
       }
       if (typeof result === 'object') {
         const { error } = result;
-        const failure = { key, operation: options.operation, error, ledMs: runtime.clock.now() - termStartedAt };
+        logError(error);
         // Work that is told to stop often ends with an error, such as that of a closed connection.
-        if (!stop.signal.aborted) runtime.notify((observer) => observer.onLeaderFailed?.(failure));
-        throw error;
+        if (termStartedAt !== undefined && !stop.signal.aborted) {
+          const failure = { key, operation: options.operation, error, ledMs: runtime.clock.now() - termStartedAt };
+          runtime.notify((observer) => observer.onLeaderFailed?.(failure));
+        }
       }
       if (result === 'completed' || stop.signal.aborted) return;
       // Wait even after a term that has stopped without an error. Otherwise a body that releases its lock at once would
       // cause a busy loop.
       failures = result === 'stopped' ? 1 : failures + 1;
-      await sleep(runtime, getRetryDelayMs(runtime, failures), stop.signal, true);
+      const delayMs = typeof result === 'object' ? ERROR_DELAY_MS : getRetryDelayMs(runtime, failures);
+      await sleep(runtime, delayMs, stop.signal, true);
     }
   } finally {
     listenerRemovers.forEach((removeListener) => removeListener?.());
@@ -87,7 +100,7 @@ export async function runAsLeader(
 /** Runs the body for one term, and aborts `lock.signal` whenever the body has to stop. */
 async function runTerm(lock: Lock, body: Body<unknown>, stopSignal: AbortSignal): Promise<TermResult> {
   const internals = lock[INTERNALS];
-  const removeAbortListener = onAbort(stopSignal, () => internals.markLost(new LockLostError(lock.key, 'closed')));
+  const removeAbortListener = onAbort(stopSignal, () => internals.requestStop(new LockLostError(lock.key, 'closed')));
   internals.onEnd((loss) => {
     // The body has released the lock to step down. The microtask lets `release` report first that the lock was held.
     if (loss === undefined) queueMicrotask(() => internals.markLost(new LockLostError(lock.key, 'released')));

@@ -1,7 +1,14 @@
 import { once } from 'node:events';
 import { beforeEach, describe, expect, it } from '@jest/globals';
 import { Injectable, type Type } from '@nestjs/common';
-import { LeaderElection, type Lock, LockModule, type OnLeadershipAcquired, type OnLeadershipLost } from 'nestjs-locked';
+import {
+  LeaderElection,
+  type Lock,
+  LockModule,
+  LockService,
+  type OnLeadershipAcquired,
+  type OnLeadershipLost,
+} from 'nestjs-locked';
 import { MemoryBackend } from 'nestjs-locked/memory';
 import { TestingBackend } from 'nestjs-locked/testing';
 import { flushEventLoop, LogCollector, startApp, until } from '../support/applications/apps.js';
@@ -83,6 +90,27 @@ describe('@LeaderElection', () => {
     await until(() => locks.length === 2);
     expect(log.errors.map((error) => (error as Error).message)).toEqual(['no mailbox']);
     expect([locks[0]!.signal.aborted, locks[1]!.signal.aborted, steps]).toEqual([true, false, ['lost']]);
+  });
+
+  it('logs an error during the shutdown once, as runAsLeader does', async () => {
+    const lead = async ({ key, signal }: Lock): Promise<never> => {
+      steps.push(key);
+      await once(signal, 'abort');
+      throw new Error(key);
+    };
+    @Injectable()
+    @LeaderElection('decorator')
+    class Leader implements OnLeadershipAcquired {
+      onLeadershipAcquired(lock: Lock): Promise<never> {
+        return lead(lock);
+      }
+    }
+    const log = new LogCollector();
+    const app = await replica(new MemoryBackend(), Leader, log);
+    const leading = app.get(LockService).runAsLeader('service', lead);
+    await until(() => steps.length === 2);
+    await Promise.all([app.close(), leading]);
+    expect(log.errors.map(String).toSorted()).toEqual(['Error: decorator', 'Error: service']);
   });
 
   describe('with several classes', () => {

@@ -17,6 +17,8 @@ export interface LockInternals {
   readonly runtime: object;
   /** The error that says why the lock was lost, or undefined if it was not lost. */
   readonly loss: LockLostError | undefined;
+  /** Like `held`, but stays true after `requestStop`, until the lock is really lost or released. */
+  readonly ownsKeys: boolean;
   /** Returns how many callers may hold one of the lock's keys at the same time, in this lock's mode. */
   getMaxHolders(key: string): number;
   /** Returns the lock that has acquired one of this lock's keys. It is the same for all nested calls for that key. */
@@ -28,10 +30,14 @@ export interface LockInternals {
    * already happened. Returns a function that removes the listener.
    */
   onEnd(listener: (loss: LockLostError | undefined) => void): () => void;
+  /** Like `onEnd`, but ignores `requestStop`. */
+  onOwnershipEnd(listener: (loss: LockLostError | undefined) => void): () => void;
   /** Keeps the key locked, even after `release`, until the returned function is called. Call that function once. */
   retain(): () => void;
   /** Records the loss and aborts the lock's signal. It does not release the lock. Later calls do nothing. */
   markLost(loss: LockLostError): void;
+  /** Makes the lock look lost to its code, so that this code stops. The lock still owns its keys. */
+  requestStop(reason: LockLostError): void;
   /** Makes the call of this lock count as failed with this error, even if its code catches the error. */
   recordFailure(error: unknown): void;
   /** Turns `await using` into a no-op for this lock. */

@@ -25,7 +25,10 @@ export class CompositeLockHandle extends LockHandle {
   ) {
     super(runtime);
     this.isReentered = finishNestedCall !== undefined || parts.every(({ isReentered }) => isReentered);
-    this.listenerRemovers = parts.map((part) => part.onEnd((loss) => loss && this.markLost(loss)));
+    this.listenerRemovers = parts.flatMap((part) => [
+      part.onEnd((loss) => loss && this.requestStop(loss)),
+      part.onOwnershipEnd((loss) => loss && this.markLost(loss)),
+    ]);
   }
 
   get fencingTokens(): ReadonlyMap<string, bigint> {
@@ -64,7 +67,7 @@ export class CompositeLockHandle extends LockHandle {
   }
 
   protected checkRemainingLeaseMs(): number {
-    return Math.min(...this.parts.map((part) => part.checkRemainingMs()));
+    return Math.min(...this.parts.map((part) => part.checkOwnedMs()));
   }
 
   protected doRelease(): void {

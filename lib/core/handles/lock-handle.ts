@@ -13,6 +13,8 @@ import { isTestDouble } from '../contract/test-double.js';
 import type { Runtime } from '../runtime/runtime.js';
 import type { TrackedCall } from '../runtime/tracked-call.js';
 
+type EndListener = (loss: LockLostError | undefined) => void;
+
 /**
  * The base class of the locks that callers receive. A lock is held until it ends in one of two ways:
  *
@@ -20,6 +22,8 @@ import type { TrackedCall } from '../runtime/tracked-call.js';
  * | -------- | ----------------------------------------------------------- | --------------------------------------- |
  * | released | `release` is called, and no nested call retains the lock    | `doRelease` frees the key               |
  * | lost     | the lease expires, or the lock is revoked or force-released | `signal` aborts; `release` must follow  |
+ *
+ * Before that, a leader may get a request to stop. Its lock then looks lost, but `ownsKeys` stays true for `fence`.
  */
 export abstract class LockHandle implements Lock, LockInternals {
   abstract readonly keys: readonly string[];
@@ -27,7 +31,9 @@ export abstract class LockHandle implements Lock, LockInternals {
   abstract readonly waitedMs: number;
   readonly isReentered: boolean = false;
 
+  /** The loss or the request to stop, whichever came first. */
   private lossError: LockLostError | undefined = undefined;
+  private isLost = false;
   private released = false;
   private releasePromise: Promise<boolean> | undefined = undefined;
   private resolveReleasePromise: ((wasHeld: boolean) => void) | undefined = undefined;
@@ -37,7 +43,8 @@ export abstract class LockHandle implements Lock, LockInternals {
   private retainCount = 0;
   private nestedCallSemaphores: Map<string, Semaphore> | undefined = undefined;
   private abortController: AbortController | undefined = undefined;
-  private endListeners: Set<(loss: LockLostError | undefined) => void> | undefined = undefined;
+  private endListeners: Set<EndListener> | undefined = undefined;
+  private ownershipListeners: Set<EndListener> | undefined = undefined;
   private maxHoldTimer: Timer | undefined = undefined;
   /** The call that has got this lock. A part of a CompositeLockHandle has none, nor has the term of a leader. */
   private call: TrackedCall | undefined = undefined;
@@ -86,6 +93,10 @@ export abstract class LockHandle implements Lock, LockInternals {
     return this.remainingMs > 0;
   }
 
+  get ownsKeys(): boolean {
+    return !this.released && this.checkOwnedMs() > 0;
+  }
+
   get remainingMs(): number {
     return this.released ? 0 : this.checkRemainingMs();
   }
@@ -127,9 +138,15 @@ export abstract class LockHandle implements Lock, LockInternals {
 
   /** Like `remainingMs`, but does not drop to 0 on `release`, because a nested call may retain the lock. */
   checkRemainingMs(): number {
+    const ownedMs = this.checkOwnedMs();
+    return this.lossError === undefined ? ownedMs : 0;
+  }
+
+  /** Like `checkRemainingMs`, but ignores a request to stop. */
+  checkOwnedMs(): number {
     // If the process was paused, `maxHoldMs` may be over before its timer could run.
     if (this.maxHoldTimer !== undefined) this.runtime.timers.runOverdue();
-    return this.lossError === undefined ? this.checkRemainingLeaseMs() : 0;
+    return this.isLost ? 0 : this.checkRemainingLeaseMs();
   }
 
   assertHeld(): void {
@@ -171,7 +188,7 @@ export abstract class LockHandle implements Lock, LockInternals {
     this.maxHoldTimer = timers.set(clock.now() + maxHoldMs, false, () => this.revoke('max-hold'));
   }
 
-  onEnd(listener: (loss: LockLostError | undefined) => void): () => void {
+  onEnd(listener: EndListener): () => void {
     if (this.hasEnded) {
       listener(this.lossError);
       return () => undefined;
@@ -181,7 +198,20 @@ export abstract class LockHandle implements Lock, LockInternals {
     return () => this.endListeners?.delete(listener);
   }
 
+  onOwnershipEnd(listener: EndListener): () => void {
+    if (this.isLost || this.isFinished) return this.onEnd(listener);
+    this.ownershipListeners ??= new Set();
+    this.ownershipListeners.add(listener);
+    return () => this.ownershipListeners?.delete(listener);
+  }
+
   markLost(loss: LockLostError): void {
+    this.isLost = true;
+    this.requestStop(loss);
+    this.notifyOwnershipListeners();
+  }
+
+  requestStop(loss: LockLostError): void {
     if (this.lossError !== undefined) return;
     this.lossError = loss;
     this.call?.lose(loss);
@@ -260,6 +290,7 @@ export abstract class LockHandle implements Lock, LockInternals {
 
   private finishRelease(): void {
     if (this.endListeners !== undefined) this.notifyEndListeners();
+    if (this.ownershipListeners !== undefined) this.notifyOwnershipListeners();
     if (this.maxHoldTimer !== undefined) this.runtime.timers.cancel(this.maxHoldTimer);
     this.doRelease();
   }
@@ -268,5 +299,11 @@ export abstract class LockHandle implements Lock, LockInternals {
     const { endListeners } = this;
     this.endListeners = undefined;
     endListeners?.forEach((listener) => listener(this.lossError));
+  }
+
+  private notifyOwnershipListeners(): void {
+    const { ownershipListeners } = this;
+    this.ownershipListeners = undefined;
+    ownershipListeners?.forEach((listener) => listener(this.lossError));
   }
 }

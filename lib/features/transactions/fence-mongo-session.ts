@@ -5,7 +5,7 @@ import { LockConfigError } from '../../errors/lock-config.error.js';
 import { systemClock } from '../../utils/clock.js';
 import { type Database, findDatabase, type Session } from './clients/recognize-mongodb.js';
 import { isDatabaseError } from './database-errors.js';
-import { createFencedError, OWN_TRANSACTION_WAIT_MS, rejectBlockedFence } from './fence-errors.js';
+import { createFencedError, FENCE_TIMEOUT_MS, rejectBlockedFence } from './fence-errors.js';
 import { DEFAULT_TABLE } from './statements.js';
 
 /** The sessions whose fences have passed for one key of one lock. */
@@ -45,7 +45,7 @@ class FencedSessions {
  * open, it fails with the driver's write conflict, after which `withTransaction()` begins again.
  *
  * @throws LockConfigError if the session is in no transaction, if the database or the collection is missing, or if a
- * transaction of the same lock has caused conflicts for `OWN_TRANSACTION_WAIT_MS`.
+ * transaction of the same lock has caused conflicts for `FENCE_TIMEOUT_MS`.
  * @internal
  */
 export async function fenceMongoSession(
@@ -80,7 +80,7 @@ export async function fenceMongoSession(
         if (!isDatabaseError(error, 'writeConflict')) throw error;
         // An open transaction blocks this one if it has any of the keys, whichever has caused the conflict.
         const waitedMs = lock.keys.map((each) => FencedSessions.of(lock, each).recordConflict(session));
-        if (Math.max(...waitedMs) < OWN_TRANSACTION_WAIT_MS) throw error;
+        if (Math.max(...waitedMs) < FENCE_TIMEOUT_MS) throw error;
         return rejectBlockedFence(lock, error);
       });
     // The options of the client decide whether an integer arrives as a number, a bigint or a Long.

@@ -18,7 +18,7 @@ const passCounts = new WeakMap<LockInternals, number>();
  *
  * | Fences of this lock that have passed | The row is usually held by | The fence waits                    |
  * | ------------------------------------ | -------------------------- | ---------------------------------- |
- * | none                                 | an earlier holder          | without a limit, behind FenceGate  |
+ * | none                                 | an earlier holder          | as long as FenceGate allows        |
  * | one or more                          | a transaction of this lock | as long as other fences still pass |
  *
  * @throws LockConfigError if the client is in no transaction, or if the dialect is not known.
@@ -50,9 +50,9 @@ async function passFence(lock: Lock, table: TokenTable, tokens: KeyTokenPairs): 
   };
 
   if (countPasses() === 0) {
-    const wasFirst = await FenceGate.of(lock).run(lock, keys, async () => {
+    const wasFirst = await FenceGate.of(lock).run(lock, keys, async (needsTimeout) => {
       if (countPasses() > 0) return false;
-      await table.raise(tokens);
+      await (needsTimeout ? raiseWhileOthersPass(lock, table, tokens, countPasses) : table.raise(tokens));
       recordPass();
       return true;
     });

@@ -47,7 +47,10 @@ const MONGO_RULES: OptionRules<MongoFenceOptions> = {
  * Kleppmann, "How to do distributed locking" (2016).
  *
  * The fenced transactions of one lock also run one at a time. One that has waited about two seconds for another fails,
- * because the other may be its caller. A second `fence` in the same transaction does not wait.
+ * because the other may be its caller. A second `fence` in the same transaction does not wait. In SQL, that
+ * limit also applies while the fence of an earlier holder in this process has not returned.
+ *
+ * A leader that is told to stop passes for as long as it has its key, although `lock.held` is false.
  *
  * Only transactions that call `fence` are protected, and only against other holders of the keys of this one lock. An
  * earlier statement of the transaction may have read data from before the commit of the previous holder.
@@ -61,7 +64,7 @@ const MONGO_RULES: OptionRules<MongoFenceOptions> = {
  * @param options Prisma needs `{ dialect }`, and a session needs `{ database }`.
  * @throws LockLostError if the lock has been lost, or if a later holder has already stored its token.
  * @throws LockConfigError if there is no exclusive lock or no open transaction, if the lock is only that of a job's
- * tick, or if another transaction of the same lock stays open.
+ * tick, or if another transaction stays open beyond that limit.
  * @throws LockConfigError if the table or the collection does not exist, or cannot refuse a late transaction. `fence`
  * never creates it, and the message contains the migration.
  */

@@ -1,5 +1,5 @@
 import { buildRevokeAnonymousAccessSql } from '../../utils/revoke-anonymous-access.js';
-import { OWN_TRANSACTION_WAIT_MS } from './fence-errors.js';
+import { FENCE_TIMEOUT_MS } from './fence-errors.js';
 import type { SqlDialect } from './fence.types.js';
 
 /** @internal */
@@ -70,7 +70,7 @@ export function buildRaiseWithTimeoutSql(table: string, keyCount: number): strin
   const rows = `SELECT * FROM (${buildValuesSql('postgres', keyCount)}) AS given WHERE (SELECT own FROM setting) <> ''`;
   return `WITH setting AS (
       SELECT current_setting('lock_timeout') AS previous,
-        set_config('lock_timeout', '${OWN_TRANSACTION_WAIT_MS}', true) AS own
+        set_config('lock_timeout', '${FENCE_TIMEOUT_MS}', true) AS own
     ), raised AS (${buildUpsertSql('postgres', table, rows)})
     SELECT * FROM raised
     WHERE (SELECT set_config('lock_timeout', previous, true)
@@ -86,7 +86,7 @@ const SAVED_TIMEOUT = 'COALESCE(@nestjs_locked_timeout, @@innodb_lock_wait_timeo
  * @internal
  */
 export const MYSQL_TIMEOUT_SQL = {
-  set: `SET @nestjs_locked_timeout = ${SAVED_TIMEOUT}, innodb_lock_wait_timeout = ${OWN_TRANSACTION_WAIT_MS / 1_000}`,
+  set: `SET @nestjs_locked_timeout = ${SAVED_TIMEOUT}, innodb_lock_wait_timeout = ${FENCE_TIMEOUT_MS / 1_000}`,
   restore: `SET innodb_lock_wait_timeout = CAST(${SAVED_TIMEOUT} AS UNSIGNED), @nestjs_locked_timeout = NULL`,
 };
 

@@ -58,7 +58,7 @@ export class TokenTable {
     return this.write(buildRaiseSql(this.dialect, this.name, tokens.length), tokens);
   }
 
-  /** Works like `raise`, but fails with the lock timeout of the database after `OWN_TRANSACTION_WAIT_MS`. */
+  /** Works like `raise`, but fails with the lock timeout of the database after `FENCE_TIMEOUT_MS`. */
   async raiseWithTimeout(tokens: KeyTokenPairs): Promise<void> {
     if (this.dialect === 'postgres') return this.write(buildRaiseWithTimeoutSql(this.name, tokens.length), tokens);
     // SQLite has one writer at a time in any case, and its busy timeout ends the wait.

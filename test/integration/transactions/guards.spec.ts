@@ -12,8 +12,10 @@ import { startMySql } from '../../support/servers/mysql-server.js';
 import { startPostgres } from '../../support/servers/postgres-server.js';
 import type { StartServer } from '../../support/servers/use-database.js';
 import { Deferred } from '../../support/time/deferred.js';
+import { until } from '../../support/time/until.js';
 
 const BLOCKED = { name: 'LockConfigError', message: expect.stringMatching(/Pass that transaction on.* in turn/) };
+const LOST = { name: 'LockLostError' };
 const REENTRANT = { reentrant: true } as const;
 /** More than a fence waits for a transaction of its own lock. MySQL checks its timeouts only once a second. */
 const BEYOND_LIMIT_MS = 3_500;
@@ -135,6 +137,58 @@ function testWaiting(database: Database): void {
   });
 }
 
+/** Runs `body` in one term of a leader on a new replica, and returns its result. `stop` tells the leader to stop. */
+async function lead<T>(
+  body: (lock: Lock, stop: () => void, replica: LockManager) => Promise<T>,
+): Promise<T | undefined> {
+  const [replica, controller] = [createReplica(), new AbortController()];
+  const stop = (): void => controller.abort();
+  let term: Promise<T> | undefined;
+  await replica.runAsLeader(randomUUID(), { signal: controller.signal }, (lock) =>
+    Promise.allSettled([(term = body(lock, stop, replica))]).finally(stop),
+  );
+  await replica.close();
+  return term;
+}
+
+function testStoppingLeader(database: Database): void {
+  const pass = (lock: Lock): Promise<unknown> => database.transaction((transaction) => transaction.fence(lock));
+
+  it.concurrent('passes for a leader that is told to stop, also in flight, while its other checks fail', () =>
+    lead(async (lock, stop, replica) => {
+      await database.transaction((transaction) => Promise.all([transaction.fence(), Promise.resolve().then(stop)]));
+      await inParallel(2, () => write(database, lock.key));
+      expect([lock.held, lock.signal.aborted, await database.count(lock.key)]).toEqual([false, true, 2]);
+      expect(() => lock.assertHeld()).toThrow('was lost');
+      await expect(replica.run(lock.key, REENTRANT, () => undefined)).rejects.toMatchObject(LOST);
+    }),
+  );
+
+  it.concurrent('passes in a reentrant call that a leader has begun before it was told to stop', () =>
+    lead(({ key }, stop, replica) =>
+      replica.run([key, `${key}:other`], { ...REENTRANT, onLost: 'ignore' }, async (nested) => {
+        stop();
+        await inParallel(3, () => pass(nested));
+        await backend.revoke(key);
+        await expect(pass(nested)).rejects.toMatchObject(LOST);
+      }),
+    ),
+  );
+
+  it.concurrent.each<[string, (lock: Lock, replica: LockManager) => Promise<unknown>]>([
+    ['a forced release', ({ key }) => backend.revoke(key)],
+    ['stepping down', (lock) => lock.release()],
+    ['the close', (_lock, replica) => replica.close()],
+    ['a pause', ({ key }) => backend.expire(key).then(() => otherReplica.run(key, { reentrant: 'wait' }, pass))],
+  ])('refuses a leader that is told to stop after %s', (_, end) =>
+    lead(async (lock, stop, replica) => {
+      stop();
+      await end(lock, replica);
+      await expect(pass(lock)).rejects.toMatchObject(LOST);
+    }),
+  );
+}
+
 function useSqlDatabase(type: 'postgres' | 'mysql', start: StartServer) {
   let server: Awaited<ReturnType<StartServer>>;
   let shared: DataSource;
@@ -173,6 +227,98 @@ describe.each([
 ] as const)('a fence on $name', ({ type, start }) => {
   const { database, open } = useSqlDatabase(type, start);
   testWaiting(database);
+  testStoppingLeader(database);
+
+  /** Starts a fence whose statement gets no response, as on a connection that has gone silent. */
+  async function fenceSilently(lock: Lock): Promise<void> {
+    const sent = new Deferred();
+    const query = async (sql: string) => (sql.includes('INSERT') ? new Promise(() => sent.resolve()) : []);
+    await Promise.race([sent.promise, fence({ dialect: type, query }, { lock })]);
+  }
+
+  it.concurrent('passes behind a silent statement whose lock has ended, and fails in time behind two', async () => {
+    const key = randomUUID();
+    await locks.run([key, `${key}:other`], fenceSilently);
+    for (const each of [key, key, `${key}:other`])
+      await locks.run(each, () => inParallel(2, () => write(database, key)));
+    expect(await database.count(key)).toBe(6);
+    await locks.run(key, fenceSilently);
+    await expect(locks.run(key, () => write(database, key))).rejects.toMatchObject(BLOCKED);
+    await otherReplica.run(key, () => write(database, key));
+  });
+
+  it.concurrent('waits behind the silent statement of a nested call only until that call has ended', async () => {
+    const key = randomUUID();
+    await locks.run(key, (lock) =>
+      locks.run(key, REENTRANT, async (nested) => {
+        await fenceSilently(nested);
+        await database.transaction((transaction) =>
+          Promise.all([transaction.fence(lock), sleep(50).then(() => nested.release())]),
+        );
+      }),
+    );
+  });
+
+  it.concurrent('passes if a leader is told to stop during its statement', async () => {
+    const dataSource = await open(1);
+    await lead((lock, stop) =>
+      dataSource.transaction(async (manager) => {
+        const query = (sql: string, values: unknown[]) =>
+          manager.query(sql, values).finally(() => sql.includes('INSERT') && stop());
+        await fence({ dialect: type, query });
+        expect(lock.held).toBe(false);
+      }),
+    );
+  });
+
+  it.concurrent('stops waiting for its turn when a leader that is told to stop loses its key', () =>
+    lead(async (lock, stop) => {
+      await fenceSilently(lock);
+      stop();
+      const revoked = sleep(50).then(() => backend.revoke(lock.key));
+      await expect(Promise.all([write(database, lock.key), revoked])).rejects.toMatchObject(LOST);
+    }),
+  );
+
+  it.concurrent(
+    'names both causes if it fails behind a slow transaction and the statement of an ended lock',
+    async () => {
+      const key = randomUUID();
+      await locks.run(key, fenceSilently);
+      const commit = await hangInOtherReplica(database, key);
+      await expect(locks.run(key, () => write(database, key)).finally(commit)).rejects.toThrow(
+        /this lock.*earlier holder/,
+      );
+    },
+  );
+
+  it.concurrent('lets the batches of a leader stay open together if each has its own key', () =>
+    lead(async ({ key }, _stop, replica) => {
+      let openCount = 0;
+      const waitForAll = () => ((openCount += 1), until('all batches are open', () => openCount === 4));
+      await inParallel(4, (index) => replica.run(`${key}:${index}`, () => write(database, key, waitForAll)));
+      expect(await database.count(key)).toBe(4);
+    }),
+  );
+
+  it('sends at most two waiting statements for the holders that maxHoldMs ends', async () => {
+    const [key, dataSource] = [randomUUID(), await open(10)];
+    const commit = await hangInOtherReplica(database, key);
+    const statements = { waiting: 0, most: 0 };
+    const run = (manager: EntityManager): Promise<void> => {
+      const query = (sql: string, values: unknown[]): Promise<unknown> => {
+        if (!sql.includes('INSERT')) return manager.query(sql, values);
+        statements.most = Math.max(statements.most, (statements.waiting += 1));
+        return manager.query(sql, values).finally(() => (statements.waiting -= 1));
+      };
+      return locks.run(key, { maxHoldMs: 100, waitMs: Infinity }, () => fence({ dialect: type, query }));
+    };
+    let endedCount = 0;
+    const calls = inParallel(30, () => dataSource.transaction(run).catch(() => (endedCount += 1)));
+    await until('only the first holder still waits', () => endedCount >= 29).finally(commit);
+    await calls;
+    expect([1, 2]).toContain(statements.most);
+  });
 
   it.concurrent('reports a lost lock if the transaction in its way is that of a later holder', async () => {
     const key = randomUUID();
@@ -203,8 +349,8 @@ describe.each([
     expect(await single.query(show)).toEqual(before);
   });
 
-  it('keeps the connection of only one lost holder behind a transaction that hangs', async () => {
-    const [key, small] = [randomUUID(), await open(2)];
+  it('keeps the connections of only two lost holders behind a transaction that hangs', async () => {
+    const [key, small] = [randomUUID(), await open(3)];
     const commit = await hangInOtherReplica(database, key);
     const calls: Promise<string>[] = [];
     try {
@@ -280,7 +426,7 @@ describe('a fence on MongoDB', () => {
   });
   afterAll(() => server?.stop());
 
-  testWaiting({
+  const database: Database = {
     transaction: (body) =>
       server.client.withSession((session) =>
         session.withTransaction(() =>
@@ -291,5 +437,7 @@ describe('a fence on MongoDB', () => {
         ),
       ),
     count: (note) => server.client.db().collection('notes').countDocuments({ note }),
-  });
+  };
+  testWaiting(database);
+  testStoppingLeader(database);
 });

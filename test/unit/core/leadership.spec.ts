@@ -1,6 +1,6 @@
 import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { afterEach, describe, expect, it } from '@jest/globals';
+import { afterEach, describe, expect, it, jest } from '@jest/globals';
 import { MemoryBackend } from '../../../lib/backends/memory/index.js';
 import { type Lock, LockConfigError, LockManager, type LockManagerOptions } from '../../../lib/core/index.js';
 import { trackPromise, TestCluster } from '../../support/backends/test-cluster.js';
@@ -16,6 +16,7 @@ describe('lead', () => {
     return locks;
   };
   afterEach(async () => {
+    jest.restoreAllMocks();
     await Promise.all(managers.splice(0).map((locks) => locks.close()));
   });
   /** Leads until it is told to stop. */
@@ -43,12 +44,43 @@ describe('lead', () => {
     expect(steps).toEqual(['first leads', 'first has stopped', 'second leads', 'second has stopped']);
   });
 
-  it('ends when its body returns, and rejects with the error of its body', async () => {
+  it.each([
+    [new Error('no mailbox'), 'no mailbox'],
+    [new LockConfigError('of a nested call'), 'of a nested call'],
+    [undefined, 'undefined'],
+    [Object.create(null), 'object'],
+  ])(
+    'warns once and competes again a second after its body throws %p, and ends when it returns',
+    async (error, text) => {
+      const warn = jest.spyOn(process, 'emitWarning').mockReturnValue();
+      const world = new TestCluster();
+      const { locks } = world.process();
+      const body = jest.fn(async () => undefined).mockRejectedValueOnce(error);
+      const leading = trackPromise(locks.runAsLeader('a', body));
+      await world.clock.advance(999);
+      expect([body.mock.calls.length, (await locks.inspect('a')).holders]).toEqual([1, []]);
+      await world.clock.advance(100);
+      expect([body.mock.calls.length, leading.state]).toEqual([2, 'fulfilled']);
+      expect(warn.mock.calls.map(([message]) => message)).toEqual([expect.stringMatching(`"a".*${text}`)]);
+    },
+  );
+
+  it('warns and competes again if the backend refuses its login', async () => {
+    const warn = jest.spyOn(process, 'emitWarning').mockReturnValue();
+    const attempt = (): Promise<never> => Promise.reject(new LockConfigError('login refused'));
+    jest.spyOn(backend, 'claim').mockImplementationOnce((request) => ({ ...backend.claim(request), attempt }));
+    const body = jest.fn();
+    await open().runAsLeader('refused', body);
+    expect(body).toHaveBeenCalledTimes(1);
+    expect(warn.mock.calls.map(([message]) => message)).toEqual([expect.stringContaining('login refused')]);
+  });
+
+  it('rejects a call inside a transaction, or under its own key', async () => {
+    await expect(open({ isInTransaction: () => true }).runAsLeader('a', untilTold)).rejects.toThrow(LockConfigError);
     const locks = open();
-    await locks.runAsLeader('ends', () => 'done');
-    const own = new Error('of the body');
-    await expect(locks.runAsLeader('ends', () => Promise.reject(own))).rejects.toBe(own);
-    expect((await locks.inspect('ends')).holders).toEqual([]);
+    await expect(locks.run('a', () => locks.runAsLeader('a', untilTold))).rejects.toMatchObject({
+      code: 'LOCK_REENTRANCY',
+    });
   });
 
   it('ends when its body returns, even if the body holds its lock with `await using`', async () => {

@@ -16,6 +16,7 @@ import {
   type Outcome,
   OUTCOMES,
   shiftBuckets,
+  TICK_SUFFIX,
   UNNAMED_OPERATION,
 } from './operation-report.js';
 import type { ProcessReport } from './process-report.js';
@@ -71,7 +72,7 @@ export class CallCounter implements LockObserver {
     const isTick = call.key?.startsWith(INTERNAL_KEY_PREFIX) === true;
     const classified = classifyCall(call, result, KNOWN_ERRORS);
     // The method of a job may have a lock of its own. If the key of a tick is taken, another replica runs the tick.
-    const name = this.findName(`${call.request.operation ?? UNNAMED_OPERATION}${isTick ? ' (tick)' : ''}`);
+    const name = this.findName(`${call.request.operation ?? UNNAMED_OPERATION}${isTick ? TICK_SUFFIX : ''}`);
     const outcome = isTick && classified.outcome === 'timedOut' ? 'busy' : classified.outcome;
     // A call that has run does not read the clock. Its bucket is that of the last poll.
     if (outcome !== 'ran') this.advance();

@@ -11,6 +11,8 @@ export const BUCKET_COUNT = HISTORY_WINDOW_MS / BUCKET_MS;
 export const UNNAMED_OPERATION = '(unnamed)';
 /** The operation of the calls whose own operations have no room in a list. */
 export const OTHER_OPERATIONS = '(others)';
+/** Follows the operation of a job in the name for the locks of its ticks. */
+export const TICK_SUFFIX = ' (tick)';
 
 /**
  * Each call has one outcome.

@@ -39,7 +39,7 @@ export function describeOutcome({
       return [
         `${run} crashed with ${replica ?? 'its replica'}${durationText}.`,
         'The replica has crashed, was stopped, or has been silent for 30 s. Check what the run has left half done. ' +
-          'The run is not repeated.',
+          'The run is not repeated. If a deployment has stopped it, increase drainMs.',
       ];
     case 'missed':
       return [

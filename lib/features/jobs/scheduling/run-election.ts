@@ -1,19 +1,14 @@
 import { Logger } from '@nestjs/common';
-import { INTERNALS } from '../../../core/api/internals.js';
 import type { LeaderOptions } from '../../../core/api/lock-options.interface.js';
 import type { Lock } from '../../../core/api/lock.interface.js';
 import type { LockManager } from '../../../core/lock-manager.js';
 import { quote } from '../../../errors/messages.js';
 import { onAbort } from '../../../utils/abort.js';
-import { retry } from '../../../utils/retry.js';
 import type { OnLeadershipAcquired, OnLeadershipLost } from './leader-election.interface.js';
-
-/** The delay before a replica competes again after its `onLeadershipAcquired` failed, in milliseconds. */
-const RETRY_DELAY_MS = 1_000;
 
 export type Leader = OnLeadershipAcquired & Partial<OnLeadershipLost>;
 
-/** Competes for leadership until the application shuts down. If an error occurs, logs it and competes again. */
+/** Competes for leadership until the application shuts down. */
 export async function runElection(
   locks: LockManager,
   key: string,
@@ -21,15 +16,9 @@ export async function runElection(
   options: LeaderOptions,
 ): Promise<void> {
   const logger = new Logger(leader.constructor.name);
-  const compete = async (): Promise<void> => {
-    try {
-      await locks.runAsLeader(key, options, (lock) => runLeadershipHooks(leader, lock, logger));
-    } catch (error) {
-      logger.error(error);
-      throw error;
-    }
-  };
-  await retry(locks[INTERNALS].taskRuntime, compete, { getDelayMs: () => RETRY_DELAY_MS });
+  await locks
+    .runAsLeader(key, options, (lock) => runLeadershipHooks(leader, lock, logger))
+    .catch((error: unknown) => logger.error(error));
 }
 
 /**

@@ -1,7 +1,7 @@
 import { once } from 'node:events';
 import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { Injectable, type Provider } from '@nestjs/common';
-import { Interval, ScheduleModule } from '@nestjs/schedule';
+import { Cron, Interval, ScheduleModule } from '@nestjs/schedule';
 import { Test, type TestingModule } from '@nestjs/testing';
 import {
   JobScheduler,
@@ -13,6 +13,7 @@ import {
   type LockModuleOptions,
   LockService,
   OnOneInstance,
+  WithoutOverlapping,
 } from 'nestjs-locked';
 import type { LockBackend } from 'nestjs-locked/backend';
 import { LockDashboardModule } from 'nestjs-locked/dashboard';
@@ -261,11 +262,44 @@ describe('the page', () => {
     expect(await web.summarize()).toEqual(['ok']);
   });
 
+  it('has no finding after a deployment in which a leader has fenced its last step', async () => {
+    const [web, old] = [await start(), await start([], { drainMs: 4_000 })];
+    const query = async (_sql: string, [key, token]: unknown[]) => [{ key, token }];
+    const lead = ({ signal }: Lock) => once(signal, 'abort').then(() => fence({ dialect: 'postgres', query }));
+    void old.locks.runAsLeader('outbox', lead);
+    await pass(4);
+    await old.stop();
+    expect([await web.summarize(), old.log.errors]).toEqual([['ok'], []]);
+  });
+
+  it.each<[string, MethodDecorator, string]>([
+    ['no other lock', () => undefined, '0 6 * * *'],
+    ['@WithoutOverlapping and a skipped tick', WithoutOverlapping() as MethodDecorator, '0,10 0 6 * * *'],
+    ['@Locked', Locked('billing') as MethodDecorator, '0 6 * * *'],
+  ])('has one warning for a job with %s that a shutdown has interrupted', async (_lock, Decorator, cron) => {
+    @Injectable()
+    class Billing {
+      @Cron(cron)
+      @OnOneInstance({ key: 'billing' })
+      @Decorator
+      async run(): Promise<void> {
+        await hang();
+      }
+    }
+    const old = await start([Billing], { leaseMs: 30_000 });
+    await pass(80);
+    const web = await start();
+    await old.stop();
+    expect((await web.summarize()).filter((line) => line.startsWith('warning '))).toEqual(['warning lost-locks']);
+    await pass(45);
+    expect((await web.summarize()).slice(1)).toEqual(['warning crashed-run']);
+  });
+
   it('names a leader that fails, until a replica leads for longer', async () => {
     const failing = Object.assign(new Error('password sesame'), { code: 'EAUTH' });
     const first = await start();
-    await first.locks.runAsLeader('mailbox', () => Promise.reject(failing)).catch(() => undefined);
-    await pass(8);
+    void first.locks.runAsLeader('mailbox', () => Promise.reject(failing));
+    await pass(330);
     const { findings } = await first.look();
     expect(findings).toMatchObject([{ severity: 'warning', sentence: expect.stringMatching(/`mailbox`.+EAUTH/) }]);
     expect(JSON.stringify(findings)).not.toContain('sesame');
@@ -275,8 +309,22 @@ describe('the page', () => {
       onLeadershipAcquired(): void {}
     }
     await start([Mailbox]);
-    await pass(9);
+    await pass(2);
+    expect(JSON.stringify((await first.look()).findings)).not.toContain('not done');
+    await pass(7);
     expect(await first.summarize()).toEqual(['ok', 'notice failed-leader']);
+  });
+
+  it('does not warn again about a leader that has failed when a deployment replaces its successor', async () => {
+    const [old, web] = [await start([], { drainMs: 1_000 }), await start()];
+    const lead = jest.fn(({ signal }: Lock) => once(signal, 'abort'));
+    lead.mockImplementationOnce(() => new Promise((_, reject) => setTimeout(reject, 20_000, new Error())));
+    void old.locks.runAsLeader('mailbox', lead);
+    await pass(55);
+    void web.locks.runAsLeader('mailbox', lead);
+    await old.stop();
+    await pass(5);
+    expect(await web.summarize()).toEqual(['ok', 'notice failed-leader']);
   });
 });
 

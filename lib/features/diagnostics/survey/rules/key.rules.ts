@@ -5,6 +5,7 @@ import { formatAsCode, formatCaller, formatCount, formatHolderCount } from '../f
 import {
   countWaiters,
   FAILED_CALLS_WARNING_MS,
+  findLiveReports,
   findReportedHolder,
   hasOnlyLeaderCandidates,
   hasReportedAllHolds,
@@ -40,7 +41,9 @@ export function detectLongHolds(snapshot: Snapshot): readonly Problem[] {
   for (const queue of snapshot.queues) {
     const refusals = refusalsByKey.get(queue.key);
     const hold = findLongHold(snapshot, queue);
-    const isLost = hold?.reported?.isLost === true;
+    // A process that has shut down no longer renews the key, and its loss has a finding of its own.
+    const isLost =
+      hold?.reported?.isLost === true && findLiveReports(queue.holderProcesses[0], snapshot.processes).length > 0;
     const effect = hold && (describeEffect(snapshot, hold, refusals) ?? (isLost ? 'and blocks it' : undefined));
     if (hold === undefined || effect === undefined) continue;
     // Timeouts from before the hold are not its fault.

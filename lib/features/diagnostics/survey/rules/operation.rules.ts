@@ -5,10 +5,11 @@ import {
   type FailureOutcome,
   OTHER_OPERATIONS,
   sum,
+  TICK_SUFFIX,
   UNNAMED_OPERATION,
 } from '../../reports/operation-report.js';
 import { formatAsCode, formatCount, formatProcessName, formatReason } from '../format.js';
-import { FAILED_CALLS_WARNING_MS } from '../report-queries.js';
+import { FAILED_CALLS_WARNING_MS, isSameProcess } from '../report-queries.js';
 import type { OperationSummary, Snapshot } from '../snapshot.interface.js';
 import { EVENT_ALARM_MS } from '../survey.constants.js';
 import type { Severity } from '../survey.interface.js';
@@ -32,7 +33,9 @@ export function detectFailingOperations(snapshot: Snapshot): readonly Problem[] 
   const isOwnProblem = ({ outcome, reason }: Failure): boolean =>
     reason !== 'forgotten' && !(isBackendDown && outcome === 'failed');
   return snapshot.operations.flatMap((operation) => {
-    const failures = rankFailures(operation).filter(isOwnProblem);
+    const failures = rankFailures(operation).filter(
+      (each) => isOwnProblem(each) && !repeatsInterruptedJob(snapshot, operation.name, each),
+    );
     const [failure] = failures;
     if (failure === undefined) return [];
     const { agoMs, outcome } = failure;
@@ -59,6 +62,24 @@ export function detectFailingOperations(snapshot: Snapshot): readonly Problem[] 
       isExplainedByKeys: current.every((each) => each.outcome === 'timedOut'),
     };
   });
+}
+
+/**
+ * Returns whether a failure is that of a job that a shutdown has interrupted, and that another finding reports. Such a
+ * job loses the lock of its tick and that of its method, and its run counts as crashed half a minute later.
+ */
+function repeatsInterruptedJob({ jobs }: Snapshot, name: string, { reason, report }: Failure): boolean {
+  const wasInterrupted = (operation: string): boolean =>
+    report.operations.some(
+      (each) => each.name === operation && each.failures.some((failure) => failure.reason === 'closed'),
+    );
+  const method = name.endsWith(TICK_SUFFIX) ? name.slice(0, -TICK_SUFFIX.length) : name;
+  if (reason !== 'closed' || !wasInterrupted(method + TICK_SUFFIX)) return false;
+  if (name !== method && wasInterrupted(method)) return true;
+  // A report does not name the key of a job, so the run is recognized by its process.
+  return jobs.some(({ runs }) =>
+    runs.some((run) => run.outcome === 'crashed' && isSameProcess(report.process, run.process)),
+  );
 }
 
 /** Returns the severity of the failures of an operation, or undefined if it has none. */

@@ -14,7 +14,7 @@ import type { Snapshot } from '../snapshot.interface.js';
 import { LONG_HOLD_MS } from '../survey.constants.js';
 import type { Problem } from './rule.interface.js';
 
-/** A leader that has lasted this long counts as healthy, even if its predecessor has failed later in its term. */
+/** A leader counts as healthy this long after the last failure, even if that came later in its predecessor's term. */
 const STABLE_TERM_MS = 30_000;
 /** A process that has made calls for this long is likely to get more of them. */
 const BUSY_AFTER_MS = 2_000;
@@ -107,15 +107,16 @@ export function detectFailedLeaders({ processes }: Snapshot): readonly Problem[]
   const latestByKey = new Map(failures.toSorted((a, b) => b.agoMs - a.agoMs).map((each) => [each.key, each]));
   const leaders = processes.filter(isLivePeer).flatMap(({ holding }) => holding.filter(({ isLeader }) => isLeader));
   return [...latestByKey.values()].map(({ agoMs, error, key, ledMs, operation, process: processInfo }) => {
+    // A deployment may have replaced the successor, so the time without a failure counts too.
     const hasRecovered = leaders.some(
-      (leader) => leader.key === key && leader.heldMs >= Math.min(ledMs + LONG_HOLD_MS, STABLE_TERM_MS),
+      (leader) => leader.key === key && (leader.heldMs >= ledMs + LONG_HOLD_MS || agoMs >= STABLE_TERM_MS),
     );
     const sentence =
       `${formatCaller(operation, processInfo, processes)} failed as the leader of ${formatAsCode(key)} ` +
       `${formatDuration(agoMs)} ago, with ${escapeText(error)}.`;
     const remedy = hasRecovered
       ? 'The key has a leader again. The log of the process that failed has the error.'
-      : 'No leader has lasted since, so its work is not done. The log of that process has the error.';
+      : 'The log of that process has the error. This warning ends when a leader has lasted for a while.';
     return {
       kind: 'failed-leader',
       severity: hasRecovered ? 'notice' : 'warning',
