@@ -55,7 +55,7 @@ const KEY_MISTAKES = [
 ] as const;
 
 /** Defaults for validating options before the lock manager is known. Their values do not affect the result. */
-const PLACEHOLDER_DEFAULTS = { leaseMs: 1_000, waitMs: 0, encodeProcessInfo: () => undefined };
+const PLACEHOLDER_DEFAULTS = { leaseMs: 1_000, waitMs: 0, backendTimeoutMs: 0, encodeProcessInfo: () => undefined };
 
 /**
  * Validates the key and the options of a lock decorator. An error is returned in `configError` instead of being thrown.

@@ -191,6 +191,7 @@ const MANAGER = {
   backend: SECRET,
   leaseMs: '5000',
   waitMs: '5000',
+  backendTimeoutMs: '5000',
   drainMs: '5000',
   maxLocalHandOffs: '1',
   maxWaiters: '1',

@@ -23,7 +23,7 @@ export interface AcquireOptions {
   /**
    * How much longer than `waitMs` the call waits if the backend does not respond, in milliseconds. After that, the call
    * fails with LockBackendError. `run` also waits at most this long for the response to its release. Time during which
-   * the event loop of this process was blocked does not count. Default: 1000.
+   * the event loop of this process was blocked does not count. Default: the module's `backendTimeoutMs` (1000).
    */
   readonly backendTimeoutMs?: number | undefined;
   /**
@@ -91,6 +91,13 @@ export interface LockManagerOptions {
    * that callers wait longer than the lease of a process that has crashed.
    */
   readonly waitMs?: number | undefined;
+  /**
+   * How much longer than `waitMs` a caller waits if the backend does not respond, in milliseconds, before it fails with
+   * LockBackendError. Raise it if a healthy backend can take longer than that, because a call that tries only once has
+   * no other time to wait. In an outage, each such call and each release then take that long. The job decorators have
+   * their own limits, and the methods that change a reservation have `timeoutMs`. Default: 1000.
+   */
+  readonly backendTimeoutMs?: number | undefined;
   /**
    * How many times in a row a lock may be handed off between callers of this process without a request to the backend,
    * from 0 to 1023. After that, the lock goes to the next process in the queue. With 0, callers get the lock in strict

@@ -78,6 +78,7 @@ export const MANAGER_OPTION_RULES: Record<keyof LockManagerOptions, OptionRule> 
   backend: requireOption(['a LockBackend, such as new MemoryBackend()', (value) => hasMethod(value, 'claim')]),
   leaseMs: LEASE_RULE,
   waitMs: DURATION_RULE,
+  backendTimeoutMs: DURATION_RULE,
   maxLocalHandOffs: [`a whole number from 0 to ${MAX_HAND_OFFS}`, (value) => isIntegerInRange(value, 0, MAX_HAND_OFFS)],
   maxWaiters: ['a whole number from 1, or Infinity', (value) => value === Infinity || isIntegerInRange(value, 1)],
   drainMs: DURATION_RULE,
@@ -102,12 +103,22 @@ export function resolveManagerOptions(options: LockManagerOptions): ResolvedMana
     );
   }
   validateOptions(options, MANAGER_OPTION_RULES);
-  const { leaseMs = 10_000, waitMs = DEFAULT_WAIT_MS, drainMs = 10_000 } = options;
-  const { maxLocalHandOffs = 16, maxWaiters = 10_000 } = options;
+  const { leaseMs = 10_000, waitMs = DEFAULT_WAIT_MS, backendTimeoutMs = 1_000 } = options;
+  const { maxLocalHandOffs = 16, maxWaiters = 10_000, drainMs = 10_000 } = options;
   const { application, diagnostics = true, name = 'default' } = options;
   const isInTransaction = options.isInTransaction?.bind(options);
   const encodeProcessInfo = diagnostics ? createProcessInfoEncoder(application) : () => undefined;
-  return { leaseMs, waitMs, maxLocalHandOffs, maxWaiters, drainMs, encodeProcessInfo, isInTransaction, name };
+  return {
+    leaseMs,
+    waitMs,
+    backendTimeoutMs,
+    maxLocalHandOffs,
+    maxWaiters,
+    drainMs,
+    encodeProcessInfo,
+    isInTransaction,
+    name,
+  };
 }
 
 /**
@@ -118,11 +129,12 @@ export function resolveManagerOptions(options: LockManagerOptions): ResolvedMana
  */
 export function resolveLockRequest(
   options: RunOptions,
-  defaults: Pick<ResolvedManagerOptions, 'leaseMs' | 'waitMs' | 'encodeProcessInfo'>,
+  defaults: Pick<ResolvedManagerOptions, 'leaseMs' | 'waitMs' | 'backendTimeoutMs' | 'encodeProcessInfo'>,
   hasBody: boolean,
 ): LockRequest {
   validateOptions(options, hasBody ? RUN_OPTION_RULES : ACQUIRE_OPTION_RULES);
-  const { leaseMs = defaults.leaseMs, waitMs = defaults.waitMs, backendTimeoutMs = 1_000 } = options;
+  const { leaseMs = defaults.leaseMs, waitMs = defaults.waitMs } = options;
+  const { backendTimeoutMs = defaults.backendTimeoutMs } = options;
   const { minHoldMs = 0, maxHoldMs = Infinity, mode = 'exclusive', signal, operation } = options;
   const { onLost = 'throw', reentrant = false } = options;
   if (minHoldMs > maxHoldMs)

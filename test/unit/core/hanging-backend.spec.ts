@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { type BackendClaim } from '../../../lib/backends/index.js';
 import { type ClaimRequest } from '../../../lib/core/contract/lock-backend.interface.js';
-import { LockBackendError, LockNotAcquiredError } from '../../../lib/core/index.js';
+import { LockBackendError, type LockManager, LockNotAcquiredError } from '../../../lib/core/index.js';
 import { type FaultyNetwork, trackPromise, TestCluster } from '../../support/backends/test-cluster.js';
 import { flushPromises } from '../../support/time/virtual-clock.js';
 
@@ -60,6 +60,49 @@ describe('a backend that hangs', () => {
       expect(next.value?.held).toBe(true);
     },
   );
+});
+
+describe('the backendTimeoutMs of a lock manager', () => {
+  const TRIES: Record<string, (locks: LockManager, options?: { backendTimeoutMs: number }) => Promise<unknown>> = {
+    run: (locks, options) => locks.run('a', { waitMs: 0, ...options }, () => undefined),
+    acquire: (locks, options) => locks.acquire(['a', 'b'], { waitMs: 0, ...options }),
+    tryAcquire: (locks, options) => locks.tryAcquire('a', options),
+  };
+
+  describe.each(Object.entries(TRIES))('with a single try of %s', (_, tryOnce) => {
+    it('lets the call succeed after a slow response', async () => {
+      const world = new TestCluster();
+      const { locks, network } = world.process({ backendTimeoutMs: 3_000 });
+      network.fault = () => (network.calls.length === 1 ? world.after(1_500) : 'none');
+      const call = trackPromise(tryOnce(locks));
+      await world.clock.advance(1_500);
+      expect(call.state).toBe('fulfilled');
+    });
+
+    it.each([
+      { ofManager: undefined, ofCall: undefined, expectedMs: 1_000 },
+      { ofManager: 3_000, ofCall: undefined, expectedMs: 3_000 },
+      { ofManager: 3_000, ofCall: 500, expectedMs: 500 },
+    ])('ends the call after $expectedMs ms of an outage', async ({ ofManager, ofCall, expectedMs }) => {
+      const world = new TestCluster();
+      const { locks, network } = world.process({ backendTimeoutMs: ofManager });
+      network.fault = () => 'hangs';
+      const call = trackPromise(tryOnce(locks, ofCall === undefined ? undefined : { backendTimeoutMs: ofCall }));
+      await world.clock.advance(expectedMs - 1);
+      expect(call.state).toBe('pending');
+      await world.clock.advance(1);
+      expect(call.error).toBeInstanceOf(LockBackendError);
+    });
+  });
+
+  it('does not change the timeout of a reservation', async () => {
+    const world = new TestCluster();
+    const { locks, network } = world.process({ backendTimeoutMs: 30_000 });
+    network.fault = () => 'hangs';
+    const call = trackPromise(locks.reserve('a', { owner: 'ann', ttlMs: 60_000 }));
+    await world.clock.advance(PATIENCE + 100);
+    expect(call.error).toBeInstanceOf(LockBackendError);
+  });
 });
 
 describe('a backend that fails', () => {

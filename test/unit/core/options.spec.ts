@@ -83,6 +83,7 @@ describe('invalid input', () => {
     ['fractional maxLocalHandOffs', { maxLocalHandOffs: 0.5 }],
     ['maxWaiters 0', { maxWaiters: 0 }],
     ['a lease under 100 ms', { leaseMs: 1 }],
+    ['negative backendTimeoutMs', { backendTimeoutMs: -1 }],
     ['negative drainMs', { drainMs: -1 }],
   ];
   it.each(badManagers)('a manager with %s is rejected with LockConfigError', (_name, options) => {
