@@ -402,6 +402,9 @@ describe('changes in PostgreSQL', () => {
     const store = openStore({ options: createOptions({ port: 1 }) });
     const seen = { calls: 0 };
     const unwatch = store.watch!('key', () => (seen.calls += 1));
+    // The first polls follow each other sooner.
+    jest.advanceTimersByTime(500);
+    seen.calls = 0;
     jest.advanceTimersByTime(400);
     expect(seen.calls).toBe(4);
     unwatch();

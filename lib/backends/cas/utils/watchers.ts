@@ -3,6 +3,10 @@ import { setTimeout as sleep } from 'node:timers/promises';
 
 /** How often all watchers are called while there is no connection for notifications. */
 const POLL_INTERVAL_MS = 100;
+/** The first interval after an idle time, because opening a connection can take longer than the wait for a lock. */
+const EARLY_POLL_INTERVAL_MS = 10;
+/** Between these two limits, the interval is this fraction of the time since the polling began. */
+const POLL_BACKOFF_FRACTION = 1 / 4;
 const MAX_RECONNECT_DELAY_MS = 30_000;
 /** How long the connection stays open after the last watcher was removed, so that the next one can reuse it. */
 const IDLE_TIMEOUT_MS = 4_000;
@@ -27,7 +31,7 @@ export type ChangeReceiver = (
 /**
  * Receives the changes of a store on a single connection, and passes each change to the watchers of its topic.
  * Reconnects when the connection is lost. While there is no connection, all watchers are called every 100 ms, so that
- * their claims poll the store.
+ * their claims poll the store. While the first connection after an idle time is being opened, they are called sooner.
  *
  * Without watchers, the connection is closed after a few seconds, and a lost one is not replaced. An idle process
  * therefore sends nothing, and a serverless database can sleep.
@@ -75,19 +79,19 @@ export class Watchers {
 
   private async runReceiveLoop(): Promise<void> {
     const notifyAll = (): void => this.emitter.eventNames().forEach((event) => this.emitter.emit(event));
-    while (this.needsConnection) {
-      // These timers need not keep the process alive, because the timer of a waiting caller does that.
-      const polling = setInterval(notifyAll, POLL_INTERVAL_MS).unref();
+    // A connection that was lost may be a sign of an overloaded store, so only the first one has early polls.
+    for (let isFirst = true; this.needsConnection; isFirst = false) {
+      const stopPolling = startPolling(notifyAll, isFirst ? EARLY_POLL_INTERVAL_MS : POLL_INTERVAL_MS);
       const onConnected = (): void => {
         this.failures = 0;
-        clearInterval(polling);
+        stopPolling();
         // Wake all watchers, because changes may have been missed while there was no connection.
         notifyAll();
       };
       await this.connectAndReceive(onConnected).catch(() => {
         // Ignore the error and reconnect. If the store is down, the requests of the claims report the outage.
       });
-      clearInterval(polling);
+      stopPolling();
     }
     this.receiveLoop = undefined;
   }
@@ -105,6 +109,22 @@ export class Watchers {
       this.reconnectAt = performance.now() + getReconnectDelayMs(this.failures);
     }
   }
+}
+
+/** Calls `poll` at intervals that grow from `minIntervalMs` to `POLL_INTERVAL_MS`. Returns a function that stops it. */
+function startPolling(poll: () => void, minIntervalMs: number): () => void {
+  let timer: NodeJS.Timeout;
+  const schedule = (elapsedMs: number): void => {
+    const backoffMs = Math.floor(elapsedMs * POLL_BACKOFF_FRACTION);
+    const intervalMs = Math.min(POLL_INTERVAL_MS, Math.max(minIntervalMs, backoffMs));
+    // This timer need not keep the process alive, because the timer of a waiting caller does that.
+    timer = setTimeout(() => {
+      schedule(elapsedMs + intervalMs);
+      poll();
+    }, intervalMs).unref();
+  };
+  schedule(0);
+  return () => clearTimeout(timer);
 }
 
 /**

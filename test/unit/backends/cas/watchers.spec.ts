@@ -58,3 +58,59 @@ describe('the connection for notifications', () => {
     expect(listOpenStates()).toEqual([false]);
   });
 });
+
+describe('while the connection for notifications is being opened', () => {
+  let attempts: { readonly connection: AbortController; readonly onConnected: () => void }[];
+  let watchers: Watchers;
+  /** When the watcher was called, in milliseconds after it was added. */
+  let polls: number[];
+  let remove: () => void;
+
+  beforeEach(() => {
+    useFakeTimeouts();
+    attempts = [];
+    polls = [];
+    watchers = new Watchers(async (connection, onConnected) => {
+      attempts.push({ connection, onConnected });
+      await once(connection.signal, 'abort');
+    });
+    const addedAt = jest.now();
+    remove = watchers.add('key', () => polls.push(jest.now() - addedAt));
+  });
+
+  afterEach(async () => {
+    await watchers.close();
+    jest.useRealTimers();
+  });
+
+  const countPollsWithin = (ms: number): number => {
+    polls = [];
+    jest.advanceTimersByTime(ms);
+    return polls.length;
+  };
+
+  it('a watcher polls every 10 ms at first, and soon only ten times a second', () => {
+    jest.advanceTimersByTime(500);
+    expect(polls.slice(0, 5)).toEqual([10, 20, 30, 40, 50]);
+    expect(polls.length).toBeLessThanOrEqual(15);
+    expect(countPollsWithin(1_000)).toBe(10);
+  });
+
+  it('the polls end when the connection is open', () => {
+    jest.advanceTimersByTime(25);
+    attempts[0]!.onConnected();
+    expect(countPollsWithin(1_000)).toBe(0);
+  });
+
+  it('the polls end when the watcher is removed', () => {
+    remove();
+    expect(countPollsWithin(1_000)).toBe(0);
+  });
+
+  it('a watcher does not poll faster if the previous connection was lost', async () => {
+    attempts[0]!.onConnected();
+    attempts[0]!.connection.abort();
+    await until('it is opened again', () => attempts.length === 2);
+    expect(countPollsWithin(500)).toBe(5);
+  });
+});
