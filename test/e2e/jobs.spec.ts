@@ -491,6 +491,26 @@ describe('@OnOneInstance', () => {
     expect([runs, log.errors]).toEqual([['ran'], []]);
   });
 
+  it('locks a job with @WithoutOverlapping for the leaseMs of LockModule', async () => {
+    let remainingMs = 0;
+    @Injectable()
+    class Jobs {
+      @Interval(1_000)
+      @OnOneInstance()
+      @WithoutOverlapping()
+      async report(): Promise<void> {
+        remainingMs = LockService.current()!.remainingMs;
+      }
+    }
+    const backend = new MemoryBackend({ expires: true });
+    await startApp({
+      imports: [ScheduleModule.forRoot(), LockModule.forRoot({ backend, leaseMs: 600_000 })],
+      providers: [Jobs],
+    });
+    await pass(1_500);
+    expect(remainingMs / 600_000).toBeCloseTo(1, 1);
+  });
+
   it('fails the start if two classes have a job with one name', async () => {
     const jobs = (): Type => {
       @Injectable()

@@ -11,7 +11,6 @@ import { ZooKeeperBackend } from 'nestjs-locked/zookeeper';
       useFactory: (config: ConfigService) => ({
         backend: new ZooKeeperBackend({
           connect: config.get('ZOOKEEPER_CONNECT', 'zk1:2181,zk2:2181,zk3:2181'),
-          sessionTimeoutMs: 40_000,
         }),
       }),
     }),

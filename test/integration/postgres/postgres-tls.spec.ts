@@ -11,7 +11,8 @@ import {
   stopTimers,
   waitForBlocked,
 } from '../../support/backends/postgres-setup.js';
-import { captureError, expectAdvice } from '../../support/backends/store-setup.js';
+import { afterTest, captureError, expectAdvice } from '../../support/backends/store-setup.js';
+import { ROOT } from '../../support/repository/source.js';
 import { createCertificates } from '../../support/servers/certificates.js';
 import { COMMAND_TIMEOUT_MS } from '../../support/time/fake-timeouts.js';
 import { until } from '../../support/time/until.js';
@@ -46,6 +47,22 @@ describe('a connection to PostgreSQL with TLS', () => {
     jest.advanceTimersByTime(COMMAND_TIMEOUT_MS);
     expect((await unanswered).message).toContain('the server did not answer');
     await waitForBlocked(0);
+  });
+
+  it('trusts the certificate authority of the server with the URL of docs/backends/postgres.md', async () => {
+    const page = readFileSync(join(ROOT, 'docs/backends/postgres.md'), 'utf8');
+    const query = /`(\?sslmode=[^`]+)`/.exec(page)![1]!;
+    const createUrl = (caFile: string): string =>
+      `${server.url}${query.replace('/path/to/ca.pem', caFile)}&application_name=authority`;
+    const [ownCa, otherCertificates] = [join(server.folder, 'ca.pem'), createCertificates()];
+    afterTest(() => otherCertificates.remove());
+    writeFileSync(ownCa, ca);
+
+    await openStore({ url: createUrl(ownCa) }).read('key');
+
+    const sql = `SELECT ssl FROM pg_stat_ssl JOIN pg_stat_activity USING (pid) WHERE application_name = 'authority'`;
+    expect((await server.admin.query(sql)).rows).toEqual([{ ssl: true }]);
+    await expectAdvice(openStore({ url: createUrl(otherCertificates.ca) }).read('key'), 'Check the certificates');
   });
 
   it('causes a LockConfigError if the certificate is not trusted', async () => {

@@ -1,9 +1,14 @@
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { expect, it, jest } from '@jest/globals';
 import pg from 'pg';
 import { CasBackend } from '../../../lib/backends/index.js';
+import { LockManager } from '../../../lib/core/index.js';
 import { prepareConcurrentRequests } from '../../support/backends/concurrent-requests.js';
-import { openStore } from '../../support/backends/postgres-setup.js';
-import { afterTest } from '../../support/backends/store-setup.js';
+import { inOpenTransaction, openStore, waitForBlocked } from '../../support/backends/postgres-setup.js';
+import { afterTest, closeAfterTest } from '../../support/backends/store-setup.js';
+import { ROOT } from '../../support/repository/source.js';
+import { until } from '../../support/time/until.js';
 
 it('sends at most 0.2 statements for each of many concurrent HTTP requests', async () => {
   const requestCount = 64;
@@ -14,3 +19,33 @@ it('sends at most 0.2 statements for each of many concurrent HTTP requests', asy
   expect(query.mock.calls.length).toBeGreaterThanOrEqual(2);
   expect(query.mock.calls.length).toBeLessThanOrEqual(0.2 * requestCount);
 });
+
+it('passes on a busy key with fewer requests if it has the maxConnections of docs/backends/postgres.md', async () => {
+  const page = readFileSync(join(ROOT, 'docs/backends/postgres.md'), 'utf8');
+  const advised = Number(/set `maxConnections: (\d+)`/.exec(page)![1]);
+
+  expect(await countRequestsOfRelease(advised)).toBe(1);
+  expect(await countRequestsOfRelease(undefined)).toBeGreaterThan(1);
+});
+
+/** Releases a key for which another replica waits, while the write of another key is in flight. */
+async function countRequestsOfRelease(maxConnections: number | undefined): Promise<number> {
+  const [store, otherStore] = [openStore({ maxConnections }), openStore()];
+  const options = { leaseMs: 600_000, waitMs: 600_000, backendTimeoutMs: 600_000, diagnostics: false };
+  const locks = closeAfterTest(new LockManager({ backend: new CasBackend({ store }), ...options }));
+  const others = closeAfterTest(new LockManager({ backend: new CasBackend({ store: otherStore }), ...options }));
+  const [busy, beside] = [await locks.acquire('busy'), await locks.acquire('beside')];
+  const waiting = others.run('busy', () => undefined);
+  await until('the other replica waits', async () => (await others.inspect('busy')).waiters.length === 1);
+  const blocker = await inOpenTransaction(`SELECT FROM nestjs_locked WHERE key = 'beside' FOR UPDATE`);
+  const besideReleased = beside.release();
+  await waitForBlocked(1);
+  const spies = (['edit', 'write', 'writeBatch'] as const).map((method) => jest.spyOn(store, method));
+
+  await busy.release();
+
+  const requests = spies.reduce((total, { mock }) => total + mock.calls.length, 0);
+  await blocker.query('ROLLBACK');
+  await Promise.all([besideReleased, waiting]);
+  return requests;
+}

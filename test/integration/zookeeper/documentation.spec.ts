@@ -5,7 +5,7 @@ import { startZooKeeperServer } from '../../support/servers/zookeeper-server.js'
 
 describe('the code of the documentation', () => {
   it('ZooKeeper: two applications exclude each other', async () => {
-    const server = await startZooKeeperServer({ config: { maxSessionTimeout: 40_000 } });
+    const server = await startZooKeeperServer({ config: { maxSessionTimeout: 10_000 } });
     process.env['ZOOKEEPER_CONNECT'] = server.connect;
     try {
       await expectExclusion(AppModule);

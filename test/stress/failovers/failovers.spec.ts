@@ -1,11 +1,10 @@
 // Checks the settings with which docs/failures.md says that locks survive, and prints the times for its table.
-import { readFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterEach, describe, expect, it } from '@jest/globals';
 import { NestFactory } from '@nestjs/core';
 import { type Lock, LockService } from 'nestjs-locked';
 import { until } from '../../support/time/until.js';
-import { type Client, TOPOLOGIES } from './topologies.js';
+import { type Client, readSetting, TOPOLOGIES } from './topologies.js';
 
 const REPLICAS = 3;
 /** Enough keys to have some on each node of a Cluster. */
@@ -23,7 +22,8 @@ afterEach(async () => {
 describe.each(Object.entries(TOPOLOGIES))('%s, as its page configures it,', (row, start) => {
   it.each(['kill', 'pause'] as const)('keeps its locks and grants new ones after a %s', async (fault) => {
     const { failingServers, clients } = await start((cleanup) => cleanups.push(cleanup));
-    const applications = await Promise.all(clients.map((client) => startApplication(client, readLeaseMs(row))));
+    const leaseMs = readSetting(row, 'leaseMs');
+    const applications = await Promise.all(clients.map((client) => startApplication(client, leaseMs)));
     cleanups.push(() => Promise.all(failingServers.map((server) => server.kill())));
     // The worst moment for a fault. The renewals of several applications might never coincide.
     await until(
@@ -51,15 +51,6 @@ describe.each(Object.entries(TOPOLOGIES))('%s, as its page configures it,', (row
     await Promise.all(applications.map(verify));
   });
 });
-
-/** Returns the `leaseMs` with which the page says that locks survive, or undefined for the default. */
-function readLeaseMs(row: string): number | undefined {
-  const page = readFileSync(new URL('../../../docs/failures.md', import.meta.url), 'utf8');
-  const line = page.split('\n').find((text) => text.startsWith(`| [${row}]`));
-  if (line === undefined) throw new Error(`docs/failures.md has no row for ${row}`);
-  const value = /leaseMs: ([\d_]+)/.exec(line)?.[1];
-  return value === undefined ? undefined : Number(value.replaceAll('_', ''));
-}
 
 type Application = Awaited<ReturnType<typeof startApplication>>;
 

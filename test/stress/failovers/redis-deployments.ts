@@ -1,6 +1,4 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { Cluster } from 'ioredis';
-import type { RedisBackendOptions } from 'nestjs-locked/redis';
 import { TcpProxy } from '../../support/proxies/tcp-proxy.js';
 import { startRedisCluster } from '../../support/servers/redis-cluster.js';
 import {
@@ -10,6 +8,7 @@ import {
   startRedisServer,
 } from '../../support/servers/redis-server.js';
 import { until } from '../../support/time/until.js';
+import type { RedisAddress } from './start-redis-application.js';
 import type { OnCleanup } from './topologies.js';
 
 const host = '127.0.0.1';
@@ -20,7 +19,7 @@ const HOSTED_FAILOVER_MS = 30_000;
 
 /** Servers with the defaults of Redis, apart from their addresses and the given settings. */
 export interface RedisDeployment {
-  readonly connection: RedisBackendOptions;
+  readonly address: RedisAddress;
   /** The primary at the start. In a Cluster, it is one of three. */
   readonly primary: RedisServer;
   readonly standbys: readonly RedisServer[];
@@ -32,7 +31,7 @@ export interface RedisDeployment {
 export const REDIS_DEPLOYMENTS = {
   async single(config, onCleanup) {
     const servers = await startPrimary(0, config, onCleanup);
-    return { ...servers, connection: { url: servers.primary.url } };
+    return { ...servers, address: { url: servers.primary.url } };
   },
 
   async hosted(config, onCleanup) {
@@ -45,7 +44,7 @@ export const REDIS_DEPLOYMENTS = {
       await standby.admin.replicaof('NO', 'ONE');
       endpoint.target = standby.port;
     };
-    return { ...servers, connection: { url: `redis://${host}:${endpoint.port}` }, replacePrimary };
+    return { ...servers, address: { url: `redis://${host}:${endpoint.port}` }, replacePrimary };
   },
 
   async Sentinel(config, onCleanup) {
@@ -63,7 +62,7 @@ export const REDIS_DEPLOYMENTS = {
       }
     }
     const options = { name: 'locks', sentinels: sentinels.map(({ port }) => ({ host, port })) };
-    return { ...servers, sentinel: sentinels[0]!, connection: { options } };
+    return { ...servers, sentinel: sentinels[0]!, address: { options } };
   },
 
   async Cluster(config, onCleanup) {
@@ -71,8 +70,7 @@ export const REDIS_DEPLOYMENTS = {
     onCleanup(stop);
     const standbys = await Promise.all(nodes.map((node) => Promise.all([addReplica(node), addReplica(node)])));
     for (const node of nodes) await untilStandbysOnline(node, 2);
-    const client = new Cluster(startupNodes, { lazyConnect: true });
-    return { primary: nodes[0]!, standbys: standbys[0]!, connection: { client } };
+    return { primary: nodes[0]!, standbys: standbys[0]!, address: { startupNodes } };
   },
 } satisfies Record<string, (config: RedisConfig, onCleanup: OnCleanup) => Promise<RedisDeployment>>;
 

@@ -2,20 +2,20 @@
 import { readFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, describe, expect, it } from '@jest/globals';
-import { NestFactory } from '@nestjs/core';
-import { LockModule, LockService } from 'nestjs-locked';
-import { RedisBackend } from 'nestjs-locked/redis';
 import type { RedisConfig } from '../../support/servers/redis-server.js';
 import { REDIS_DEPLOYMENTS, type RedisDeployment, untilPromoted, untilStandbysOnline } from './redis-deployments.js';
+import { runUntilKilled } from './run-until-killed.js';
+import { type ApplicationOptions, startRedisApplication } from './start-redis-application.js';
 import type { OnCleanup } from './topologies.js';
-import { type Damage, OLD_METHODS, type TrafficResult, WalletTraffic } from './wallet-traffic.js';
+import { type Damage, OLD_METHODS, SHARED_KEYS, type TrafficResult, WalletTraffic } from './wallet-traffic.js';
 
 type Kind = keyof typeof REDIS_DEPLOYMENTS;
 
 interface Setup {
   readonly config: RedisConfig;
-  readonly leaseMs?: number;
-  readonly minReplicas?: number;
+  readonly options: ApplicationOptions;
+  /** The `leaseMs` of each long method. */
+  readonly longLeaseMs?: number;
   /** The commands of a planned failover, each after the server that receives it. */
   readonly commands: readonly (readonly [server: string, command: string])[];
 }
@@ -34,6 +34,9 @@ const NO_DAMAGE: Damage = { overlaps: 0, lostUpdates: 0, failedCalls: 0 };
 
 /** Each fault resolves when the servers have recovered. */
 const FAULTS = {
+  'a killed replica': ({ address }, { options }) =>
+    runUntilKilled('killed-redis-replica.process.ts', JSON.stringify([SHARED_KEYS[0], address, options])),
+
   'a clean restart': (deployment) => restartPrimary(deployment, 'SIGTERM'),
   'a crash and restart': (deployment) => restartPrimary(deployment, 'SIGKILL'),
 
@@ -77,6 +80,9 @@ const PROMISES = {
 } satisfies Record<string, (result: TrafficResult) => void>;
 
 const SCENARIOS: [Kind, Fault, keyof typeof PROMISES][] = [
+  ...(['single', 'hosted', 'Sentinel', 'Cluster'] as const).flatMap((kind): typeof SCENARIOS => [
+    [kind, 'a killed replica', 'costs nothing'],
+  ]),
   ['single', 'a clean restart', 'costs nothing'],
   ['single', 'a crash and restart', 'keeps all but the latest locks, and calls wait'],
   ['hosted', 'a clean restart', 'costs nothing'],
@@ -102,7 +108,8 @@ describe('the production settings of Redis', () => {
 
   it.concurrent.each(SCENARIOS)('%s: %s %s', async (kind, fault, promise) => {
     const advice = readAdvice(kind);
-    const withoutAdvice = { config: {}, commands: advice.commands.filter(([, text]) => text.includes('FAILOVER')) };
+    const commands = advice.commands.filter(([, text]) => text.includes('FAILOVER'));
+    const withoutAdvice = { config: {}, options: {}, commands };
 
     const [advised, control] = await Promise.all([measure(kind, fault, advice), measure(kind, fault, withoutAdvice)]);
 
@@ -115,7 +122,7 @@ describe('the production settings of Redis', () => {
   });
 
   it.concurrent('minReplicas without a spare standby fails calls, but running methods keep their keys', async () => {
-    const setup = { config: {}, minReplicas: 1, commands: [] };
+    const setup = { config: {}, options: { minReplicas: 1 }, commands: [] };
 
     const { old, short, total } = await measure('hosted', 'a missing standby', setup);
 
@@ -125,7 +132,7 @@ describe('the production settings of Redis', () => {
   });
 });
 
-/** Reads the settings of a row, and the commands of its planned failover. */
+/** Reads the settings of a row, the lease for long methods, and the commands of a planned failover. */
 function readAdvice(kind: Kind): Setup {
   const row = PAGE.split('\n').find((line) => line.startsWith(`| ${ROWS[kind]}`));
   if (row === undefined) throw new Error(`docs/backends/redis.md has no row "${ROWS[kind]}"`);
@@ -140,7 +147,14 @@ function readAdvice(kind: Kind): Setup {
       ? /send `(?<command>CLUSTER [^`]+)` to a (?<server>\w+)/g
       : /^redis-cli -h (?<server>\w+)(?: -p \d+)? (?<command>.+)$/gm;
   const commands = [...PAGE.matchAll(pattern)].map(({ groups }) => [groups!['server']!, groups!['command']!] as const);
-  return { config, ...options, commands };
+  // The page needs the longer lease only for the rows with a standby.
+  return { config, options, commands, ...(kind !== 'single' && { longLeaseMs: readLongLeaseMs() }) };
+}
+
+function readLongLeaseMs(): number {
+  const [, value] = /`leaseMs: ([\d_]+)` on each method/.exec(PAGE) ?? [];
+  if (value === undefined) throw new Error('docs/backends/redis.md has no lease for long methods');
+  return Number(value.replaceAll('_', ''));
 }
 
 /** Starts servers and applications, causes the fault under traffic, and returns what it has cost. */
@@ -149,18 +163,22 @@ async function measure(kind: Kind, fault: Fault, setup: Setup) {
   const onCleanup: OnCleanup = (cleanup) => cleanups.push(cleanup);
   try {
     const deployment = await REDIS_DEPLOYMENTS[kind](setup.config, onCleanup);
-    const start = () => startApplication(deployment, setup, onCleanup);
+    const start = async () => {
+      const application = await startRedisApplication(deployment.address, setup.options);
+      onCleanup(() => application.app.close());
+      return application;
+    };
     const [first, second, idle] = [await start(), await start(), await start()];
     await first.backend.verify();
     const { warnings } = first.backend;
-    const traffic = new WalletTraffic(first.locks, second.locks);
+    const traffic = new WalletTraffic(first.locks, second.locks, setup.longLeaseMs);
     onCleanup(() => traffic.finish());
     await traffic.start();
     await sleep(3_000);
     const adding = traffic.addLongMethods();
     await sleep(1_000);
     // A lock has survived only if it lasts longer than the lease that it had before the fault.
-    const leaseEndsAt = performance.now() + (setup.leaseMs ?? 0);
+    const leaseEndsAt = performance.now() + (setup.longLeaseMs ?? 0);
 
     await FAULTS[fault](deployment, setup);
 
@@ -172,22 +190,6 @@ async function measure(kind: Kind, fault: Fault, setup: Setup) {
   } finally {
     for (const cleanup of cleanups.toReversed()) await cleanup();
   }
-}
-
-async function startApplication(
-  { connection }: RedisDeployment,
-  { leaseMs, minReplicas }: Setup,
-  onCleanup: OnCleanup,
-) {
-  const backend = new RedisBackend({ ...connection, minReplicas, onWarning: () => undefined });
-  const app = await NestFactory.createApplicationContext(LockModule.forRoot({ backend, leaseMs }), {
-    logger: false,
-    abortOnError: false,
-  });
-  onCleanup(() => app.close());
-  const locks = app.get(LockService);
-  await locks.run('start', () => undefined);
-  return { backend, locks };
 }
 
 async function restartPrimary({ primary, standbys }: RedisDeployment, signal: NodeJS.Signals): Promise<void> {

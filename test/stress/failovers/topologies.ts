@@ -1,6 +1,7 @@
 import { fork } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
 import { EventEmitter, once } from 'node:events';
+import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { DynamicModule, Type } from '@nestjs/common';
 import { Cluster, Redis } from 'ioredis';
@@ -154,17 +155,29 @@ export const TOPOLOGIES: Readonly<Record<string, (onCleanup: OnCleanup) => Promi
         useFactory: () => ({ backend: new ZooKeeperBackend({ connect, sessionTimeoutMs }) }),
       }),
       write,
-      mayLoseLocks: true,
     });
+    const withShorterSession: Client[] = [
+      { name: 'the example', module: zookeeperPage.AppModule, write },
+      ...[20_000, 30_000].map(withSession),
+    ];
     return {
       failingServers: [await ensemble.leader()],
       clients: [
-        ...[10_000, 20_000, 30_000].map(withSession),
-        { name: 'production', module: zookeeperPage.AppModule, write },
+        ...withShorterSession.map((client) => ({ ...client, mayLoseLocks: true })),
+        withSession(readSetting('ZooKeeper', 'sessionTimeoutMs')!),
       ],
     };
   },
 };
+
+/** Returns an option with which docs/failures.md says that locks survive, or undefined if the row does not set it. */
+export function readSetting(row: string, option: 'leaseMs' | 'sessionTimeoutMs'): number | undefined {
+  const page = readFileSync(new URL('../../../docs/failures.md', import.meta.url), 'utf8');
+  const line = page.split('\n').find((text) => text.startsWith(`| [${row}]`));
+  if (line === undefined) throw new Error(`docs/failures.md has no row for ${row}`);
+  const value = new RegExp(`${option}: ([\\d_]+)`).exec(line)?.[1];
+  return value === undefined ? undefined : Number(value.replaceAll('_', ''));
+}
 
 /** Returns a module for a client that the page describes without a block of code. */
 function createRedisModule(options: RedisBackendOptions): DynamicModule {

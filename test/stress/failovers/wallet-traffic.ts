@@ -6,7 +6,8 @@ import { until } from '../../support/time/until.js';
 
 /** Enough keys to have some on each node of a Cluster. */
 export const OLD_METHODS = 12;
-const SHARED_KEYS = 6;
+/** The keys of the short calls. */
+export const SHARED_KEYS = Array.from({ length: 6 }, (_, index) => `shared:${index}`);
 const MAX_NEW_METHODS = 60;
 
 /** What the data and the callers of a group of wallets show. */
@@ -30,7 +31,7 @@ export interface TrafficResult {
 /** Two applications that deposit into wallets, with short calls and with methods that run until `finish()`. */
 export class WalletTraffic {
   private readonly old = Array.from({ length: OLD_METHODS }, (_, index) => new Wallet(`old:${index}`));
-  private readonly shared = Array.from({ length: SHARED_KEYS }, (_, index) => new Wallet(`shared:${index}`));
+  private readonly shared = SHARED_KEYS.map((key) => new Wallet(key));
   private readonly recent: Wallet[] = [];
   private readonly calls: Promise<unknown>[] = [];
   private readonly barrier = new Deferred();
@@ -40,6 +41,7 @@ export class WalletTraffic {
   constructor(
     private readonly first: LockService,
     private readonly second: LockService,
+    private readonly longLeaseMs: number | undefined,
   ) {}
 
   /** Starts the short calls and the old methods. */
@@ -104,7 +106,7 @@ export class WalletTraffic {
       asking = keepAsking();
       return wallet.deposit(this.barrier.promise);
     };
-    await this.first.run(wallet.key, method).catch(() => wallet.countFailure());
+    await this.first.run(wallet.key, { leaseMs: this.longLeaseMs }, method).catch(() => wallet.countFailure());
     await asking;
   }
 
