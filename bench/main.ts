@@ -35,6 +35,7 @@ const scenarios: readonly Scenario[] = [
 const FULL: RunSettings = {
   processes: 5,
   warmUpRequests: 8_000,
+  warmUpSections: 500,
   requests: 1_000,
   rounds: 3,
   warmUps: 1,
@@ -44,6 +45,7 @@ const FULL: RunSettings = {
 const QUICK: RunSettings = {
   processes: 1,
   warmUpRequests: 500,
+  warmUpSections: 10,
   requests: 250,
   rounds: 1,
   warmUps: 1,

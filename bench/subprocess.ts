@@ -30,7 +30,7 @@ export class Subprocess<Request extends object> {
   }
 
   async stop(): Promise<void> {
-    this.child.disconnect();
+    if (this.child.connected) this.child.disconnect();
     await this.exit;
   }
 }

@@ -1,48 +1,50 @@
-// Runs all replicas of one contender, each with its own connections. In one process, an overlap is certain to be seen,
-// and the replicas do not compete with the server for the cores.
+// Runs the replicas of one contender that share a process. Each replica has its own connections.
 import { type Run } from '../contenders/contender.js';
 import { estimate } from '../rounds.js';
 import { serveRequests } from '../subprocess.js';
-import { Callers } from './callers.js';
-import type { ReplicasOptions, Request } from './replicas.js';
-import { type Ping, pings, setups } from './setups.js';
+import type { Request } from './replicas.js';
+import { runSections } from './sections.js';
+import { type DatabaseContender, type Ping, pings, setups } from './setups.js';
 
 const PINGS = 15;
 
-let connected: ReturnType<typeof connect> | undefined;
+/** The `Run` of each caller that has ever been needed, by replica. */
+const replicas: Run[][] = [];
+/** The callers of the current load. */
+let runs: readonly Run[] = [];
+let ping: Ping | undefined;
 
-serveRequests(async ({ step, options }: Request) => {
-  const { callers, ping } = await (connected ??= connect(options));
-  switch (step) {
+serveRequests(async ({ contender, url, key, ...request }: Request) => {
+  switch (request.step) {
     case 'ping':
-      return measureRoundTripMs(ping);
-    case 'start':
-      return callers.start();
-    case 'measure':
-      return callers.measure(options.forMs);
-    case 'stop':
-      return callers.stop();
+      return measureRoundTripMs((ping ??= await pings[setups[contender].database](url)));
+    case 'connect':
+      runs = [];
+      for (let index = 0; index < request.replicas; index += 1) {
+        const callers = (replicas[index] ??= []);
+        while (callers.length < request.callers) callers.push(await addCaller(contender, url, key, callers));
+        runs = [...runs, ...callers.slice(0, request.callers)];
+      }
+      return undefined;
+    case 'call':
+      return (await Promise.all(runs.map((run) => runSections(run, key, request.calls)))).flat();
   }
 });
 
-async function connect({ contender, url, count, inBursts }: ReplicasOptions) {
-  const { database, open } = setups[contender];
-  const key = `bench:${process.pid}`;
-  const runs: Run[] = [];
-  while (runs.length < count) {
-    const run = await open(url);
-    // The first lock opens a connection, and may create a table.
-    await run(key, async () => undefined);
-    runs.push(run);
-  }
-  return { callers: new Callers(runs, { key, inBursts }), ping: await pings[database](url) };
+/** The callers of a replica share its lock manager. With the other locks, each caller needs a connection. */
+async function addCaller(contender: DatabaseContender, url: string, key: string, [first]: Run[]): Promise<Run> {
+  if (first !== undefined && contender.startsWith('nestjs-locked')) return first;
+  const run = await setups[contender].open(url);
+  // The first lock opens a connection, and may create a table.
+  await run(key, async () => undefined);
+  return run;
 }
 
-async function measureRoundTripMs(ping: Ping): Promise<number> {
+async function measureRoundTripMs(send: Ping): Promise<number> {
   const samples: number[] = [];
   while (samples.length < PINGS) {
     const sentAt = performance.now();
-    await ping();
+    await send();
     samples.push(performance.now() - sentAt);
   }
   return estimate(samples).value;

@@ -1,25 +1,37 @@
+import { randomUUID } from 'node:crypto';
 import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { TcpProxy } from '../../test/support/proxies/tcp-proxy.js';
+import { sum } from '../rounds.js';
 import { Subprocess } from '../subprocess.js';
-import type { Callers } from './callers.js';
+import { assertNoOverlap, type Calls, HOLD_MS, now, type Section } from './sections.js';
 import type { DatabaseContender } from './setups.js';
 
 /** How long the proxy delays everything that the server sends. */
 export const DELAY_MS = 2;
+/** Up to this many replicas have a process of their own. More replicas share these processes. */
+export const PROCESSES = 8;
 
-export interface ReplicasOptions {
+export interface Load {
+  readonly replicas: number;
+  /** Number of callers in each replica. */
+  readonly callers: number;
+  /** Whether all callers ask at the same moment, and ask again only after the last of them has released the key. */
+  readonly inBursts: boolean;
+}
+
+interface Target {
   readonly contender: DatabaseContender;
   readonly url: string;
-  /** Number of replicas. */
-  readonly count: number;
-  readonly inBursts: boolean;
-  readonly forMs: number;
+  readonly key: string;
 }
 
-export interface Request {
-  readonly step: 'ping' | 'start' | 'measure' | 'stop';
-  readonly options: ReplicasOptions;
-}
+type Step =
+  | { readonly step: 'ping' }
+  | { readonly step: 'connect'; readonly replicas: number; readonly callers: number }
+  | { readonly step: 'call'; readonly calls: Calls };
+
+export type Request = Target & Step;
 
 /** Starts a proxy that delays what the server sends, and returns it with the URL that leads through it. */
 export async function startProxy(serverUrl: string, delayMs: number) {
@@ -30,41 +42,93 @@ export async function startProxy(serverUrl: string, delayMs: number) {
   return { proxy, url: url.href };
 }
 
-/** The process with the replicas of one contender, and the proxy between them and their server. */
+/** The processes with the replicas of one contender, and the proxy between them and their server. */
 export class Replicas {
-  private readonly process = new Subprocess<Request>(join(import.meta.dirname, 'replicas.process.ts'));
+  private readonly processes = Array.from(
+    { length: PROCESSES },
+    () => new Subprocess<Request>(join(import.meta.dirname, 'replicas.process.ts')),
+  );
 
   private constructor(
     private readonly proxy: TcpProxy,
-    private readonly options: ReplicasOptions,
+    private readonly target: Target,
   ) {}
 
-  static async start(options: ReplicasOptions): Promise<Replicas> {
-    const { proxy, url } = await startProxy(options.url, DELAY_MS);
-    return new Replicas(proxy, { ...options, url });
+  /** Starts the processes, and lets each of them run `warmUpSections`, so that the engine has compiled their code. */
+  static async start(contender: DatabaseContender, serverUrl: string, warmUpSections: number): Promise<Replicas> {
+    const { proxy, url } = await startProxy(serverUrl, 0);
+    const replicas = new Replicas(proxy, { contender, url, key: `bench:${randomUUID()}` });
+    await replicas.connect({ replicas: PROCESSES, callers: 1, inBursts: false });
+    // The calls are split, so that no request reaches the timeout of a subprocess.
+    for (let left = warmUpSections; left > 0; left -= 100)
+      await replicas.call({ holdMs: 0, times: Math.min(left, 100) });
+    proxy.toClient.delay(DELAY_MS);
+    return replicas;
   }
 
-  /** Returns the figures of one round. The first round connects the replicas. @throws if two sections overlap. */
-  async measure() {
-    const { toServer } = this.proxy;
-    const roundTripMs = await this.request<number>('ping');
-    await this.request('start');
-    const before = toServer.deliveredCount;
-    const { sections, elapsedMs, holdMs } = await this.request<Awaited<ReturnType<Callers['measure']>>>('measure');
-    const requests = (toServer.deliveredCount - before) / sections;
-    await this.request('stop');
-    const perSecond = (sections * 1_000) / elapsedMs;
-    const limitPerSecond = 1_000 / (holdMs + roundTripMs);
-    return { percentOfLimit: (100 * perSecond) / limitPerSecond, perSecond, requests, holdMs, roundTripMs };
+  /** Returns the figures of one round of at least `forMs`. @throws if a call fails, or two sections overlap. */
+  async measure(load: Load, forMs: number) {
+    await this.connect(load);
+    const roundTripMs = await this.request<number>(0, { step: 'ping' });
+    const { from, to, sections } = await (load.inBursts ? this.runBursts(forMs) : this.runSteadily(load, forMs));
+    const counted = sections.filter(({ endedAt }) => endedAt > from.at && endedAt <= to.at);
+    const perSecond = (counted.length * 1_000) / (to.at - from.at);
+    const holdMs = sum(counted.map(({ startedAt, endedAt }) => endedAt - startedAt)) / counted.length;
+    const waits = counted.map(({ askedAt, startedAt }) => startedAt - askedAt).toSorted((a, b) => a - b);
+    return {
+      percentOfLimit: (100 * perSecond) / (1_000 / (holdMs + roundTripMs)),
+      perSecond,
+      p99WaitMs: waits[Math.ceil(waits.length * 0.99) - 1]!,
+      requests: (to.requests - from.requests) / counted.length,
+      holdMs,
+      roundTripMs,
+    };
   }
 
   async stop(): Promise<void> {
-    await this.process.stop();
+    await Promise.all(this.processes.map((subprocess) => subprocess.stop()));
     this.proxy.close();
   }
 
-  private request<Result>(step: Request['step']): Promise<Result> {
-    const { options } = this;
-    return this.process.request(`${options.contender}, ${step} with ${options.count} replicas`, { step, options });
+  /** The measurement begins when the queue has formed, and ends before it gets shorter. */
+  private async runSteadily({ replicas, callers }: Load, forMs: number) {
+    const leadMs = 2 * replicas * callers * (HOLD_MS + DELAY_MS);
+    const [sections, from, to] = await Promise.all([
+      this.call({ holdMs: HOLD_MS, untilAt: now() + leadMs + forMs }),
+      sleep(leadMs).then(() => this.readCounters()),
+      sleep(leadMs + forMs).then(() => this.readCounters()),
+    ]);
+    return { from, to, sections };
+  }
+
+  /** Only whole bursts are measured, because the start of a burst costs more than its end. */
+  private async runBursts(forMs: number) {
+    const runBurst = (): Promise<Section[]> => this.call({ holdMs: HOLD_MS, times: 1 });
+    await runBurst();
+    const from = this.readCounters();
+    const sections: Section[] = [];
+    while (now() < from.at + forMs) sections.push(...(await runBurst()));
+    return { from, to: this.readCounters(), sections };
+  }
+
+  private readCounters() {
+    return { at: now(), requests: this.proxy.toServer.deliveredCount };
+  }
+
+  /** Distributes the replicas evenly. One process connects at a time, so that only the first one creates a table. */
+  private async connect({ replicas, callers }: Load): Promise<void> {
+    for (const index of this.processes.keys())
+      await this.request(index, { step: 'connect', replicas: Math.ceil((replicas - index) / PROCESSES), callers });
+  }
+
+  private async call(calls: Calls): Promise<Section[]> {
+    const requests = this.processes.map((_, index) => this.request<Section[]>(index, { step: 'call', calls }));
+    const sections = (await Promise.all(requests)).flat();
+    assertNoOverlap(sections);
+    return sections;
+  }
+
+  private request<Result>(index: number, step: Step): Promise<Result> {
+    return this.processes[index]!.request(`${this.target.contender}, ${step.step}`, { ...this.target, ...step });
   }
 }

@@ -1,20 +1,21 @@
 import { POLL_MS } from '../contenders/contender.js';
-import { HOLD_MS } from '../contention/callers.js';
-import { DELAY_MS, Replicas, type ReplicasOptions } from '../contention/replicas.js';
+import { DELAY_MS, type Load, PROCESSES, Replicas } from '../contention/replicas.js';
+import { HOLD_MS } from '../contention/sections.js';
 import { type DatabaseContender, setups } from '../contention/setups.js';
 import { formatEstimate, formatNumber, type Scenario } from '../page.js';
 import { reportProgress } from '../report-progress.js';
 import { estimate, runRounds, type RunSettings } from '../rounds.js';
-import { type Database, durableServers, type Server } from '../servers.js';
+import { type Database, durableServers } from '../servers.js';
 
-type Load = Pick<ReplicasOptions, 'count' | 'inBursts'>;
-
+/** The number of replicas never falls, because the connections of a replica stay open. */
 const LOADS: readonly Load[] = [
-  { count: 2, inBursts: false },
-  { count: 8, inBursts: false },
-  { count: 32, inBursts: false },
-  { count: 8, inBursts: true },
-  { count: 32, inBursts: true },
+  { replicas: 2, callers: 1, inBursts: false },
+  { replicas: 3, callers: 2, inBursts: false },
+  { replicas: 8, callers: 1, inBursts: false },
+  { replicas: 8, callers: 2, inBursts: false },
+  { replicas: 8, callers: 1, inBursts: true },
+  { replicas: 32, callers: 1, inBursts: false },
+  { replicas: 32, callers: 1, inBursts: true },
 ];
 
 export const busyKeyOnDatabases = [
@@ -28,7 +29,7 @@ export const busyKeyOnDatabases = [
   createScenario(
     { name: 'many-replicas', title: 'A busy key with many replicas' },
     ['Redis', 'PostgreSQL', 'MariaDB', 'MongoDB'],
-    [8, 32, 128].map((count) => ({ count, inBursts: false })),
+    [8, 32, 128].map((replicas) => ({ replicas, callers: 1, inBursts: false })),
     'The contenders are those of the previous section.',
   ),
   createScenario(
@@ -45,77 +46,83 @@ function createScenario(
   loads: readonly Load[],
   description: string,
 ): Scenario {
-  const contenders = (Object.keys(setups) as DatabaseContender[]).filter((name) =>
-    databases.includes(setups[name].database),
-  );
   return {
     ...names,
     onRedis: false,
     async measure(_redisUrl, settings) {
-      const servers = new Map<Database, Server>();
-      try {
-        for (const database of databases) servers.set(database, await durableServers[database]());
-        const results = [];
-        for (const load of loads)
-          results.push({ ...load, samples: await measureLoad(load, contenders, servers, settings) });
-        const plotted = results.filter(({ inBursts }) => !inBursts);
-        const getLine = (name: DatabaseContender) =>
-          plotted.map(({ samples }) => estimate(samples(name, 'percentOfLimit')).value);
-        return {
-          text:
-            `Each replica has one caller, which wants the same key again and again, and holds it for ${HOLD_MS} ms. In ` +
-            'a burst, all replicas ask once at the same moment, and the next burst starts when all have had the key. ' +
-            'The replicas of a contender share a process, but no connections. A proxy delays what the server sends by ' +
-            `${DELAY_MS} ms, and counts each chunk of bytes that it forwards to the server as a request. All servers ` +
-            `wait for the disk when they commit. ${description}\n\n` +
-            'A key needs one round trip to pass from one replica to the next, so the limit is one section for each ' +
-            `hold and round trip. Both times are measured in each round. Rounds: ${settings.rounds}.`,
-          chart: {
-            title: 'Sections per second, % of the limit',
-            xAxis: { title: 'replicas', values: plotted.map(({ count }) => count) },
-            lines: Object.fromEntries(contenders.map((name) => [name, getLine(name)])),
-          },
-          rows: results.flatMap(({ samples, ...load }) =>
-            contenders.map((name) => ({
-              '': name,
-              replicas: describeLoad(load),
-              '% of the limit': formatEstimate(estimate(samples(name, 'percentOfLimit'))),
-              'requests for a section': formatEstimate(estimate(samples(name, 'requests'))),
-              'sections/s': formatNumber(estimate(samples(name, 'perSecond')).value),
-              'hold, ms': formatNumber(estimate(samples(name, 'holdMs')).value),
-              'round trip, ms': formatNumber(estimate(samples(name, 'roundTripMs')).value),
-            })),
-          ),
-          versions: [...servers.values()].flatMap(({ versions }) => versions),
-        };
-      } finally {
-        await Promise.all(Array.from(servers.values(), (server) => server.stop()));
-      }
+      const measured = [];
+      for (const database of databases) measured.push(await measureDatabase(database, loads, settings));
+      const results = measured.flatMap((each) => each.results);
+      const isPlotted = ({ callers, inBursts }: Load): boolean => callers === 1 && !inBursts;
+      const getLine = (contender: DatabaseContender) =>
+        results
+          .filter(({ name, load }) => name === contender && isPlotted(load))
+          .map(({ read }) => read('percentOfLimit').value);
+      return {
+        text:
+          `Each caller wants the same key again and again, and holds it for ${HOLD_MS} ms. A replica has one caller, ` +
+          'unless the table says otherwise. In a burst, all replicas ask once at the same moment, and the next burst ' +
+          `starts when all have had the key. Up to ${PROCESSES} replicas have a process of their own, and more ` +
+          `replicas share these processes, but no connections. Each process first runs ${settings.warmUpSections} ` +
+          `sections that do not count. A proxy delays what the server sends by ${DELAY_MS} ms, and counts each chunk ` +
+          'of bytes that it forwards to the server as a request. All servers wait for the disk when they commit. ' +
+          `${description}\n\n` +
+          'A key needs one round trip to pass from one replica to the next, so the limit is one section for each ' +
+          'hold and round trip. Both times are measured in each round. A lock can exceed the limit if it passes the ' +
+          `key between the callers of one replica. The contenders on one server take turns. Rounds: ${settings.rounds}.`,
+        chart: {
+          title: 'Sections per second, % of the limit',
+          xAxis: { title: 'replicas', values: loads.filter(isPlotted).map(({ replicas }) => replicas) },
+          lines: Object.fromEntries(databases.flatMap(getContenders).map((name) => [name, getLine(name)])),
+        },
+        rows: loads
+          .flatMap((load) => results.filter((result) => result.load === load))
+          .map(({ name, load, read }) => ({
+            '': name,
+            replicas: describeLoad(load),
+            '% of the limit': formatEstimate(read('percentOfLimit')),
+            'requests for a section': formatEstimate(read('requests')),
+            'sections/s': formatNumber(read('perSecond').value),
+            'wait, p99, ms': formatNumber(read('p99WaitMs').value),
+            'hold, ms': formatNumber(read('holdMs').value),
+            'round trip, ms': formatNumber(read('roundTripMs').value),
+          })),
+        versions: measured.flatMap(({ versions }) => versions),
+      };
     },
   };
 }
 
-/** Starts new replicas for each contender, and measures them in alternating rounds. */
-async function measureLoad(
-  load: Load,
-  contenders: readonly DatabaseContender[],
-  servers: ReadonlyMap<Database, Server>,
-  settings: RunSettings,
-) {
-  reportProgress(`  replicas: ${describeLoad(load)}`);
-  // Long enough for several cycles of the largest number of replicas.
-  const forMs = settings.measurementMs * 3;
+/** Starts a server and the processes of its contenders, and measures each load in alternating rounds. */
+async function measureDatabase(database: Database, loads: readonly Load[], settings: RunSettings) {
+  const contenders = getContenders(database);
+  // Long enough for more than 100 sections, which the 99th percentile needs.
+  const forMs = settings.measurementMs * 7;
+  const server = await durableServers[database]();
   const started = new Map<DatabaseContender, Replicas>();
-  const samples = await runRounds(contenders, settings, async (contender) => {
-    const { url } = servers.get(setups[contender].database)!;
-    const replicas = started.get(contender) ?? (await Replicas.start({ ...load, contender, url, forMs }));
-    started.set(contender, replicas);
-    return replicas.measure();
-  });
-  await Promise.all(Array.from(started.values(), (replicas) => replicas.stop()));
-  return samples;
+  try {
+    for (const name of contenders) {
+      reportProgress(`  ${name}: warming up`);
+      started.set(name, await Replicas.start(name, server.url, settings.warmUpSections));
+    }
+    const results = [];
+    for (const load of loads) {
+      reportProgress(`  ${database}, replicas: ${describeLoad(load)}`);
+      const samples = await runRounds(contenders, settings, (name) => started.get(name)!.measure(load, forMs));
+      for (const name of contenders)
+        results.push({ name, load, read: (figure: Parameters<typeof samples>[1]) => estimate(samples(name, figure)) });
+    }
+    return { results, versions: server.versions };
+  } finally {
+    await Promise.all(Array.from(started.values(), (replicas) => replicas.stop()));
+    await server.stop();
+  }
 }
 
-function describeLoad({ count, inBursts }: Load): string {
-  return inBursts ? `${count}, in bursts` : String(count);
+function getContenders(database: Database): DatabaseContender[] {
+  return (Object.keys(setups) as DatabaseContender[]).filter((name) => setups[name].database === database);
+}
+
+function describeLoad({ replicas, callers, inBursts }: Load): string {
+  return [replicas, ...(callers > 1 ? [`${callers} callers each`] : []), ...(inBursts ? ['in bursts'] : [])].join(', ');
 }

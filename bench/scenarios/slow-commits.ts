@@ -2,7 +2,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { LockManager } from 'nestjs-locked';
 import { PostgresBackend } from 'nestjs-locked/postgres';
 import { startPostgres } from '../../test/support/servers/postgres-server.js';
-import { HOLD_MS } from '../contention/callers.js';
+import { HOLD_MS } from '../contention/sections.js';
 import { formatNumber, type Scenario } from '../page.js';
 import { reportProgress } from '../report-progress.js';
 import { estimate } from '../rounds.js';

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { type Run } from '../../../bench/contenders/contender.js';
-import { Callers } from '../../../bench/contention/callers.js';
+import { assertNoOverlap, runSections } from '../../../bench/contention/sections.js';
 import { ROOT } from '../../support/repository/source.js';
 import { type RedisServer, startRedisServer } from '../../support/servers/redis-server.js';
 
@@ -57,23 +57,20 @@ describe('npm run bench -- --redis', () => {
   });
 });
 
-describe.each([{ inBursts: false }, { inBursts: true }])('the callers of a busy key, with %j', ({ inBursts }) => {
-  it('fail if two sections overlap', async () => {
-    const runWithoutLock: Run = (_key, body) => body();
-    const callers = new Callers([runWithoutLock, runWithoutLock], { key: 'busy', inBursts });
-    await expect(callers.start()).rejects.toThrow('Two sections of "busy" overlap');
-    await expect(callers.stop()).rejects.toThrow('Two sections of "busy" overlap');
+describe('the sections of a busy key', () => {
+  const runTwoCallers = async (run: Run) =>
+    (await Promise.all([run, run].map((each) => runSections(each, 'busy', { holdMs: 1, times: 3 })))).flat();
+
+  it('are refused if two of them overlap', async () => {
+    const sections = await runTwoCallers((_key, body) => body());
+    expect(() => assertNoOverlap(sections)).toThrow('Two sections overlap');
   });
 
-  it('count as many sections for each caller of a fair lock', async () => {
+  it('are all counted and accepted with a lock that works', async () => {
     let queue: Promise<unknown> = Promise.resolve();
-    const runInOrder: Run = (_key, body) => (queue = queue.then(body));
-    const callers = new Callers([runInOrder, runInOrder, runInOrder], { key: 'busy', inBursts });
-    await callers.start();
-    const { sections } = await callers.measure(1);
-    await callers.stop();
-    expect(sections).toBeGreaterThan(0);
-    expect(sections % 3).toBe(0);
+    const sections = await runTwoCallers((_key, body) => (queue = queue.then(body)));
+    expect(sections).toHaveLength(6);
+    expect(() => assertNoOverlap(sections)).not.toThrow();
   });
 });
 
