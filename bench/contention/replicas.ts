@@ -74,7 +74,11 @@ export class Replicas {
     const counted = sections.filter(({ endedAt }) => endedAt > from.at && endedAt <= to.at);
     const perSecond = (counted.length * 1_000) / (to.at - from.at);
     const holdMs = sum(counted.map(({ startedAt, endedAt }) => endedAt - startedAt)) / counted.length;
-    const waits = counted.map(({ askedAt, startedAt }) => startedAt - askedAt).toSorted((a, b) => a - b);
+    // The calls that end after the measurement count too, or a caller that has starved until then would be left out.
+    const waits = sections
+      .filter(({ endedAt }) => endedAt > from.at)
+      .map(({ askedAt, startedAt }) => startedAt - askedAt)
+      .toSorted((a, b) => a - b);
     return {
       percentOfLimit: (100 * perSecond) / (1_000 / (holdMs + roundTripMs)),
       perSecond,

@@ -7,7 +7,7 @@ import { reportProgress } from '../report-progress.js';
 import { estimate, runRounds, type RunSettings } from '../rounds.js';
 import { type Database, durableServers } from '../servers.js';
 
-/** The number of replicas never falls, because the connections of a replica stay open. */
+/** The loads with the most replicas come last, because the connections of a replica stay open. */
 const LOADS: readonly Load[] = [
   { replicas: 2, callers: 1, inBursts: false },
   { replicas: 3, callers: 2, inBursts: false },
