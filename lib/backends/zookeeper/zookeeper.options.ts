@@ -22,8 +22,9 @@ export interface ZooKeeperBackendOptions {
   /**
    * How long ZooKeeper keeps the session and its locks after this process stops responding, in milliseconds. The
    * minimum is 100. The server may grant a shorter or longer timeout than you request: by default, the server allows 2
-   * to 20 times its `tickTime`. The lease of every lock is half of the granted timeout. To keep locks when the host
-   * of the ZooKeeper leader goes silent, set it to four times `syncLimit × tickTime`, which is usually 40,000.
+   * to 20 times its `tickTime`. The lease of every lock is half of the granted timeout. With four times
+   * `syncLimit × tickTime`, which is usually 40,000, locks survive a ZooKeeper leader whose host goes silent. The price
+   * is that a crashed process then blocks its keys for longer than the default `waitMs`, so that calls fail.
    *
    * @default 10000
    */

@@ -94,8 +94,8 @@ export interface LockManagerOptions {
   /**
    * How much longer than `waitMs` a caller waits if the backend does not respond, in milliseconds, before it fails with
    * LockBackendError. Raise it if a healthy backend can take longer than that, because a call that tries only once has
-   * no other time to wait. In an outage, each such call and each release then take that long. The job decorators have
-   * their own limits, and the methods that change a reservation have `timeoutMs`. Default: 1000.
+   * no other time to wait. In an outage, each such call then takes that long to fail. `@OnOneInstance` and
+   * `@WithoutOverlapping` have their own limits, and reservations have `timeoutMs`. Default: 1000.
    */
   readonly backendTimeoutMs?: number | undefined;
   /**

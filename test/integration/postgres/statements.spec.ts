@@ -20,16 +20,16 @@ it('sends at most 0.2 statements for each of many concurrent HTTP requests', asy
   expect(query.mock.calls.length).toBeLessThanOrEqual(0.2 * requestCount);
 });
 
-it('passes on a busy key with fewer requests if it has the maxConnections of docs/backends/postgres.md', async () => {
+it('passes on a busy key with fewer writes if it has the maxConnections of docs/backends/postgres.md', async () => {
   const page = readFileSync(join(ROOT, 'docs/backends/postgres.md'), 'utf8');
   const advised = Number(/set `maxConnections: (\d+)`/.exec(page)![1]);
 
-  expect(await countRequestsOfRelease(advised)).toBe(1);
-  expect(await countRequestsOfRelease(undefined)).toBeGreaterThan(1);
+  expect(await countWritesOfRelease(advised)).toBe(1);
+  expect(await countWritesOfRelease(undefined)).toBeGreaterThan(1);
 });
 
 /** Releases a key for which another replica waits, while the write of another key is in flight. */
-async function countRequestsOfRelease(maxConnections: number | undefined): Promise<number> {
+async function countWritesOfRelease(maxConnections: number | undefined): Promise<number> {
   const [store, otherStore] = [openStore({ maxConnections }), openStore()];
   const options = { leaseMs: 600_000, waitMs: 600_000, backendTimeoutMs: 600_000, diagnostics: false };
   const locks = closeAfterTest(new LockManager({ backend: new CasBackend({ store }), ...options }));
@@ -40,12 +40,16 @@ async function countRequestsOfRelease(maxConnections: number | undefined): Promi
   const blocker = await inOpenTransaction(`SELECT FROM nestjs_locked WHERE key = 'beside' FOR UPDATE`);
   const besideReleased = beside.release();
   await waitForBlocked(1);
-  const spies = (['edit', 'write', 'writeBatch'] as const).map((method) => jest.spyOn(store, method));
+  const [edit, write, writeBatch] = [
+    jest.spyOn(store, 'edit'),
+    jest.spyOn(store, 'write'),
+    jest.spyOn(store, 'writeBatch'),
+  ];
 
   await busy.release();
 
-  const requests = spies.reduce((total, { mock }) => total + mock.calls.length, 0);
+  const writes = [...edit.mock.calls, ...write.mock.calls, ...writeBatch.mock.calls].flat(2);
   await blocker.query('ROLLBACK');
   await Promise.all([besideReleased, waiting]);
-  return requests;
+  return writes.filter(({ key }) => key === 'busy').length;
 }

@@ -34,6 +34,7 @@ const NO_DAMAGE: Damage = { overlaps: 0, lostUpdates: 0, failedCalls: 0 };
 
 /** Each fault resolves when the servers have recovered. */
 const FAULTS = {
+  // The replica is killed in a short method.
   'a killed replica': ({ address }, { options }) =>
     runUntilKilled('killed-redis-replica.process.ts', JSON.stringify([SHARED_KEYS[0], address, options])),
 
@@ -80,16 +81,16 @@ const PROMISES = {
 } satisfies Record<string, (result: TrafficResult) => void>;
 
 const SCENARIOS: [Kind, Fault, keyof typeof PROMISES][] = [
-  ...(['single', 'hosted', 'Sentinel', 'Cluster'] as const).flatMap((kind): typeof SCENARIOS => [
-    [kind, 'a killed replica', 'costs nothing'],
-  ]),
+  ['single', 'a killed replica', 'costs nothing'],
   ['single', 'a clean restart', 'costs nothing'],
   ['single', 'a crash and restart', 'keeps all but the latest locks, and calls wait'],
+  ['hosted', 'a killed replica', 'costs nothing'],
   ['hosted', 'a clean restart', 'costs nothing'],
   ['hosted', 'a crash and restart', 'loses all locks'],
   ['hosted', 'a missing standby', 'costs nothing'],
   ['hosted', 'a failover', 'keeps all but the latest locks'],
   ...(['Sentinel', 'Cluster'] as const).flatMap((kind): typeof SCENARIOS => [
+    [kind, 'a killed replica', 'costs nothing'],
     [kind, 'a clean restart', 'keeps all locks'],
     [kind, 'a crash and restart', 'keeps all but the latest locks'],
     [kind, 'a missing standby', 'costs nothing'],

@@ -79,7 +79,7 @@ export class Watchers {
 
   private async runReceiveLoop(): Promise<void> {
     const notifyAll = (): void => this.emitter.eventNames().forEach((event) => this.emitter.emit(event));
-    // A connection that was lost may be a sign of an overloaded store, so only the first one has early polls.
+    // Watchers that lose their connection get no early polls, because the store may be overloaded.
     for (let isFirst = true; this.needsConnection; isFirst = false) {
       const stopPolling = startPolling(notifyAll, isFirst ? EARLY_POLL_INTERVAL_MS : POLL_INTERVAL_MS);
       const onConnected = (): void => {

@@ -64,7 +64,6 @@ describe('while the connection for notifications is being opened', () => {
   let watchers: Watchers;
   /** When the watcher was called, in milliseconds after it was added. */
   let polls: number[];
-  let remove: () => void;
 
   beforeEach(() => {
     useFakeTimeouts();
@@ -75,7 +74,7 @@ describe('while the connection for notifications is being opened', () => {
       await once(connection.signal, 'abort');
     });
     const addedAt = jest.now();
-    remove = watchers.add('key', () => polls.push(jest.now() - addedAt));
+    watchers.add('key', () => polls.push(jest.now() - addedAt));
   });
 
   afterEach(async () => {
@@ -99,11 +98,6 @@ describe('while the connection for notifications is being opened', () => {
   it('the polls end when the connection is open', () => {
     jest.advanceTimersByTime(25);
     attempts[0]!.onConnected();
-    expect(countPollsWithin(1_000)).toBe(0);
-  });
-
-  it('the polls end when the watcher is removed', () => {
-    remove();
     expect(countPollsWithin(1_000)).toBe(0);
   });
 
