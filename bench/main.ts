@@ -35,7 +35,7 @@ const scenarios: readonly Scenario[] = [
 const FULL: RunSettings = {
   processes: 5,
   warmUpRequests: 8_000,
-  warmUpSections: 500,
+  warmUpSections: 2_000,
   requests: 1_000,
   rounds: 3,
   warmUps: 1,

@@ -11,6 +11,9 @@ import type { DatabaseContender } from './setups.js';
 export const DELAY_MS = 2;
 /** Up to this many replicas have a process of their own. More replicas share these processes. */
 export const PROCESSES = 8;
+/** A slow lock ends its warm-up after this time. */
+export const MAX_WARM_UP_MS = 30_000;
+const WARM_UP_STEP = 50;
 
 export interface Load {
   readonly replicas: number;
@@ -59,9 +62,9 @@ export class Replicas {
     const { proxy, url } = await startProxy(serverUrl, 0);
     const replicas = new Replicas(proxy, { contender, url, key: `bench:${randomUUID()}` });
     await replicas.connect({ replicas: PROCESSES, callers: 1, inBursts: false });
-    // The calls are split, so that no request reaches the timeout of a subprocess.
-    for (let left = warmUpSections; left > 0; left -= 100)
-      await replicas.call({ holdMs: 0, times: Math.min(left, 100) });
+    const endsAt = now() + MAX_WARM_UP_MS;
+    for (let left = warmUpSections; left > 0 && now() < endsAt; left -= WARM_UP_STEP)
+      await replicas.call({ holdMs: 0, times: Math.min(left, WARM_UP_STEP) });
     proxy.toClient.delay(DELAY_MS);
     return replicas;
   }

@@ -1,5 +1,5 @@
 import { POLL_MS } from '../contenders/contender.js';
-import { DELAY_MS, type Load, PROCESSES, Replicas } from '../contention/replicas.js';
+import { DELAY_MS, type Load, MAX_WARM_UP_MS, PROCESSES, Replicas } from '../contention/replicas.js';
 import { HOLD_MS } from '../contention/sections.js';
 import { type DatabaseContender, setups } from '../contention/setups.js';
 import { formatEstimate, formatNumber, type Scenario } from '../page.js';
@@ -64,9 +64,9 @@ function createScenario(
           'unless the table says otherwise. In a burst, all replicas ask once at the same moment, and the next burst ' +
           `starts when all have had the key. Up to ${PROCESSES} replicas have a process of their own, and more ` +
           `replicas share these processes, but no connections. Each process first runs ${settings.warmUpSections} ` +
-          `sections that do not count. A proxy delays what the server sends by ${DELAY_MS} ms, and counts each chunk ` +
-          'of bytes that it forwards to the server as a request. All servers wait for the disk when they commit. ' +
-          `${description}\n\n` +
+          `sections that do not count, or as many as it can in ${MAX_WARM_UP_MS / 1_000} s. A proxy delays what the server ` +
+          `sends by ${DELAY_MS} ms, and counts each chunk of bytes that it forwards to the server as a request. ` +
+          `All servers wait for the disk when they commit. ${description}\n\n` +
           'A key needs one round trip to pass from one replica to the next, so the limit is one section for each ' +
           'hold and round trip. Both times are measured in each round. A lock can exceed the limit if it passes the ' +
           `key between the callers of one replica. The contenders on one server take turns. Rounds: ${settings.rounds}.`,
@@ -96,8 +96,8 @@ function createScenario(
 /** Starts a server and the processes of its contenders, and measures each load in alternating rounds. */
 async function measureDatabase(database: Database, loads: readonly Load[], settings: RunSettings) {
   const contenders = getContenders(database);
-  // Long enough for more than 100 sections, which the 99th percentile needs.
-  const forMs = settings.measurementMs * 7;
+  // Long enough for about 100 sections, which the 99th percentile needs.
+  const forMs = settings.measurementMs * 5;
   const server = await durableServers[database]();
   const started = new Map<DatabaseContender, Replicas>();
   try {
