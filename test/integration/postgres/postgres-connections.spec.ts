@@ -403,7 +403,9 @@ describe('changes in PostgreSQL', () => {
     const seen = { calls: 0 };
     const unwatch = store.watch!('key', () => (seen.calls += 1));
     // The first polls follow each other sooner.
-    jest.advanceTimersByTime(500);
+    jest.advanceTimersByTime(50);
+    expect(seen.calls).toBe(5);
+    jest.advanceTimersByTime(450);
     seen.calls = 0;
     jest.advanceTimersByTime(400);
     expect(seen.calls).toBe(4);

@@ -3,7 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 
 /** How often all watchers are called while there is no connection for notifications. */
 const POLL_INTERVAL_MS = 100;
-/** The first interval after an idle time, because opening a connection can take longer than the wait for a lock. */
+/** The first interval after an idle time, for a store with `pollsEarly`. */
 const EARLY_POLL_INTERVAL_MS = 10;
 /** Between these two limits, the interval is this fraction of the time since the polling began. */
 const POLL_BACKOFF_FRACTION = 1 / 4;
@@ -31,7 +31,7 @@ export type ChangeReceiver = (
 /**
  * Receives the changes of a store on a single connection, and passes each change to the watchers of its topic.
  * Reconnects when the connection is lost. While there is no connection, all watchers are called every 100 ms, so that
- * their claims poll the store. While the first connection after an idle time is being opened, they are called sooner.
+ * their claims poll the store.
  *
  * Without watchers, the connection is closed after a few seconds, and a lost one is not replaced. An idle process
  * therefore sends nothing, and a serverless database can sleep.
@@ -48,7 +48,14 @@ export class Watchers {
   private reconnectAt = -Infinity;
   private isClosed = false;
 
-  constructor(private readonly receive: ChangeReceiver) {}
+  /**
+   * @param options.pollsEarly Whether the watchers are called sooner while the first connection after an idle time is
+   * being opened. Set it if that takes longer than a short wait for a lock.
+   */
+  constructor(
+    private readonly receive: ChangeReceiver,
+    private readonly options = { pollsEarly: false },
+  ) {}
 
   /** Calls `onChange` after each change of the topic, until the returned function is called. */
   add(topic: string, onChange: (head?: Uint8Array) => void): () => void {
@@ -80,8 +87,8 @@ export class Watchers {
   private async runReceiveLoop(): Promise<void> {
     const notifyAll = (): void => this.emitter.eventNames().forEach((event) => this.emitter.emit(event));
     // Watchers that lose their connection get no early polls, because the store may be overloaded.
-    for (let isFirst = true; this.needsConnection; isFirst = false) {
-      const stopPolling = startPolling(notifyAll, isFirst ? EARLY_POLL_INTERVAL_MS : POLL_INTERVAL_MS);
+    for (let isEarly = this.options.pollsEarly; this.needsConnection; isEarly = false) {
+      const stopPolling = startPolling(notifyAll, isEarly ? EARLY_POLL_INTERVAL_MS : POLL_INTERVAL_MS);
       const onConnected = (): void => {
         this.failures = 0;
         stopPolling();

@@ -59,7 +59,7 @@ describe('the connection for notifications', () => {
   });
 });
 
-describe('while the connection for notifications is being opened', () => {
+describe('with pollsEarly, while the connection for notifications is being opened', () => {
   let attempts: { readonly connection: AbortController; readonly onConnected: () => void }[];
   let watchers: Watchers;
   /** When the watcher was called, in milliseconds after it was added. */
@@ -69,10 +69,13 @@ describe('while the connection for notifications is being opened', () => {
     useFakeTimeouts();
     attempts = [];
     polls = [];
-    watchers = new Watchers(async (connection, onConnected) => {
-      attempts.push({ connection, onConnected });
-      await once(connection.signal, 'abort');
-    });
+    watchers = new Watchers(
+      async (connection, onConnected) => {
+        attempts.push({ connection, onConnected });
+        await once(connection.signal, 'abort');
+      },
+      { pollsEarly: true },
+    );
     const addedAt = jest.now();
     watchers.add('key', () => polls.push(jest.now() - addedAt));
   });
