@@ -4,7 +4,7 @@ export interface RunSettings {
   readonly processes: number;
   /** Number of requests to a new process that do not count, because connections open and the engine compiles. */
   readonly warmUpRequests: number;
-  /** Number of sections of a busy key on a database that a new process runs first, for the same reason. */
+  /** Number of sections of a busy key on a database that a new replica runs first, for the same reason. */
   readonly warmUpSections: number;
   /** Number of requests to an application in one round. */
   readonly requests: number;

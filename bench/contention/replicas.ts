@@ -9,11 +9,10 @@ import type { DatabaseContender } from './setups.js';
 
 /** How long the proxy delays everything that the server sends. */
 export const DELAY_MS = 2;
-/** Up to this many replicas have a process of their own. More replicas share these processes. */
-export const PROCESSES = 8;
 /** A slow lock ends its warm-up after this time. */
 export const MAX_WARM_UP_MS = 30_000;
 const WARM_UP_STEP = 50;
+const WARM_UP_LOAD: Load = { replicas: 8, callers: 1, inBursts: false };
 
 export interface Load {
   readonly replicas: number;
@@ -47,23 +46,25 @@ export async function startProxy(serverUrl: string, delayMs: number) {
 
 /** The processes with the replicas of one contender, and the proxy between them and their server. */
 export class Replicas {
-  private readonly processes = Array.from(
-    { length: PROCESSES },
-    () => new Subprocess<Request>(join(import.meta.dirname, 'replicas.process.ts')),
-  );
-
   private constructor(
+    private readonly processes: readonly Subprocess<Request>[],
     private readonly proxy: TcpProxy,
     private readonly target: Target,
   ) {}
 
-  /** Starts the processes, and lets each of them run `warmUpSections`, so that the engine has compiled their code. */
-  static async start(contender: DatabaseContender, serverUrl: string, warmUpSections: number): Promise<Replicas> {
+  /** Starts the processes, and lets eight replicas run `warmUpSections` each, so that the engine compiles them. */
+  static async start(
+    contender: DatabaseContender,
+    serverUrl: string,
+    options: { processes: number; warmUpSections: number },
+  ): Promise<Replicas> {
     const { proxy, url } = await startProxy(serverUrl, 0);
-    const replicas = new Replicas(proxy, { contender, url, key: `bench:${randomUUID()}` });
-    await replicas.connect({ replicas: PROCESSES, callers: 1, inBursts: false });
+    const file = join(import.meta.dirname, 'replicas.process.ts');
+    const processes = Array.from({ length: options.processes }, () => new Subprocess<Request>(file));
+    const replicas = new Replicas(processes, proxy, { contender, url, key: `bench:${randomUUID()}` });
+    await replicas.connect(WARM_UP_LOAD);
     const endsAt = now() + MAX_WARM_UP_MS;
-    for (let left = warmUpSections; left > 0 && now() < endsAt; left -= WARM_UP_STEP)
+    for (let left = options.warmUpSections; left > 0 && now() < endsAt; left -= WARM_UP_STEP)
       await replicas.call({ holdMs: 0, times: Math.min(left, WARM_UP_STEP) });
     proxy.toClient.delay(DELAY_MS);
     return replicas;
@@ -99,7 +100,10 @@ export class Replicas {
 
   /** The measurement begins when the queue has formed, and ends before it gets shorter. */
   private async runSteadily({ replicas, callers }: Load, forMs: number) {
-    const leadMs = 2 * replicas * callers * (HOLD_MS + DELAY_MS);
+    // A burst shows how long the queue needs, which is several seconds if many callers overload the server at first.
+    const burstAt = now();
+    await this.runBurst();
+    const leadMs = Math.max(now() - burstAt, 2 * replicas * callers * (HOLD_MS + DELAY_MS));
     const [sections, from, to] = await Promise.all([
       this.call({ holdMs: HOLD_MS, untilAt: now() + leadMs + forMs }),
       sleep(leadMs).then(() => this.readCounters()),
@@ -110,12 +114,15 @@ export class Replicas {
 
   /** Only whole bursts are measured, because the start of a burst costs more than its end. */
   private async runBursts(forMs: number) {
-    const runBurst = (): Promise<Section[]> => this.call({ holdMs: HOLD_MS, times: 1 });
-    await runBurst();
+    await this.runBurst();
     const from = this.readCounters();
     const sections: Section[] = [];
-    while (now() < from.at + forMs) sections.push(...(await runBurst()));
+    while (now() < from.at + forMs) sections.push(...(await this.runBurst()));
     return { from, to: this.readCounters(), sections };
+  }
+
+  private runBurst(): Promise<Section[]> {
+    return this.call({ holdMs: HOLD_MS, times: 1 });
   }
 
   private readCounters() {
@@ -125,7 +132,11 @@ export class Replicas {
   /** Distributes the replicas evenly. One process connects at a time, so that only the first one creates a table. */
   private async connect({ replicas, callers }: Load): Promise<void> {
     for (const index of this.processes.keys())
-      await this.request(index, { step: 'connect', replicas: Math.ceil((replicas - index) / PROCESSES), callers });
+      await this.request(index, {
+        step: 'connect',
+        replicas: Math.ceil((replicas - index) / this.processes.length),
+        callers,
+      });
   }
 
   private async call(calls: Calls): Promise<Section[]> {

@@ -1,11 +1,13 @@
 import { POLL_MS } from '../contenders/contender.js';
-import { DELAY_MS, type Load, MAX_WARM_UP_MS, PROCESSES, Replicas } from '../contention/replicas.js';
+import { DELAY_MS, type Load, MAX_WARM_UP_MS, Replicas } from '../contention/replicas.js';
 import { HOLD_MS } from '../contention/sections.js';
 import { type DatabaseContender, setups } from '../contention/setups.js';
 import { formatEstimate, formatNumber, type Scenario } from '../page.js';
 import { reportProgress } from '../report-progress.js';
 import { estimate, runRounds, type RunSettings } from '../rounds.js';
 import { type Database, durableServers } from '../servers.js';
+
+const PROCESSES = 8;
 
 /** The loads with the most replicas come last, because the connections of a replica stay open. */
 const LOADS: readonly Load[] = [
@@ -31,6 +33,8 @@ export const busyKeyOnDatabases = [
     ['Redis', 'PostgreSQL', 'MariaDB', 'MongoDB'],
     [8, 32, 128].map((replicas) => ({ replicas, callers: 1, inBursts: false })),
     'The contenders are those of the previous section.',
+    // In several processes, so many replicas would take the cores away from the server.
+    1,
   ),
   createScenario(
     { name: 'busy-service', title: 'A busy key on ZooKeeper and etcd' },
@@ -45,13 +49,19 @@ function createScenario(
   databases: readonly Database[],
   loads: readonly Load[],
   description: string,
+  processes = PROCESSES,
 ): Scenario {
+  const placement =
+    processes === 1
+      ? 'The replicas of a contender share a process, but no connections. The first eight each begin with'
+      : `Up to ${processes} replicas have a process of their own, and more replicas share these processes, but no ` +
+        'connections. Each process first runs';
   return {
     ...names,
     onRedis: false,
     async measure(_redisUrl, settings) {
       const measured = [];
-      for (const database of databases) measured.push(await measureDatabase(database, loads, settings));
+      for (const database of databases) measured.push(await measureDatabase(database, loads, processes, settings));
       const results = measured.flatMap((each) => each.results);
       const isPlotted = ({ callers, inBursts }: Load): boolean => callers === 1 && !inBursts;
       const getLine = (contender: DatabaseContender) =>
@@ -62,9 +72,8 @@ function createScenario(
         text:
           `Each caller wants the same key again and again, and holds it for ${HOLD_MS} ms. A replica has one caller, ` +
           'unless the table says otherwise. In a burst, all replicas ask once at the same moment, and the next burst ' +
-          `starts when all have had the key. Up to ${PROCESSES} replicas have a process of their own, and more ` +
-          `replicas share these processes, but no connections. Each process first runs ${settings.warmUpSections} ` +
-          `sections that do not count, or as many as it can in ${MAX_WARM_UP_MS / 1_000} s. A proxy delays what the server ` +
+          `starts when all have had the key. ${placement} ${settings.warmUpSections} ` +
+          `sections that do not count, for at most ${MAX_WARM_UP_MS / 1_000} s. A proxy delays what the server ` +
           `sends by ${DELAY_MS} ms, and counts each chunk of bytes that it forwards to the server as a request. ` +
           `All servers wait for the disk when they commit. ${description}\n\n` +
           'A key needs one round trip to pass from one replica to the next, so the limit is one section for each ' +
@@ -94,7 +103,7 @@ function createScenario(
 }
 
 /** Starts a server and the processes of its contenders, and measures each load in alternating rounds. */
-async function measureDatabase(database: Database, loads: readonly Load[], settings: RunSettings) {
+async function measureDatabase(database: Database, loads: readonly Load[], processes: number, settings: RunSettings) {
   const contenders = getContenders(database);
   // Long enough for about 100 sections, which the 99th percentile needs.
   const forMs = settings.measurementMs * 5;
@@ -103,7 +112,7 @@ async function measureDatabase(database: Database, loads: readonly Load[], setti
   try {
     for (const name of contenders) {
       reportProgress(`  ${name}: warming up`);
-      started.set(name, await Replicas.start(name, server.url, settings.warmUpSections));
+      started.set(name, await Replicas.start(name, server.url, { processes, warmUpSections: settings.warmUpSections }));
     }
     const results = [];
     for (const load of loads) {
