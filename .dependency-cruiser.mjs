@@ -49,7 +49,6 @@ const LAYERS = [
   [['backends/sql'], CAS],
   [['backends/mysql'], [...CAS, inLib('backends/sql'), packages('mysql2')]],
   [['backends/postgres'], [...CAS, inLib('backends/sql'), packages('pg')]],
-  [['backends/*'], CAS],
 
   [['interop'], [BASE, NEST_PACKAGES]],
   [SERVICE_FILES, SERVICE],
@@ -91,6 +90,8 @@ const LAYERS = [
 
   [['testing/*'], [...LOCK, inLib('backends/memory')]],
   [['testing/conformance'], [...CORE, inLib('backends/cas')]],
+
+  [['entries'], [...BACKEND, inLib('backends', 'features', 'testing')]],
 ];
 
 /** @type {import('dependency-cruiser').IConfiguration} */
@@ -98,7 +99,7 @@ export default {
   forbidden: [
     {
       name: 'the-lock-imports-no-feature',
-      from: { pathNot: inLib('features', 'testing', 'index.ts', 'lock.module.ts') },
+      from: { pathNot: inLib('entries', 'features', 'testing', 'index.ts', 'lock.module.ts') },
       to: { path: inLib('features', 'testing') },
     },
     {

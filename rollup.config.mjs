@@ -1,7 +1,7 @@
 // The second step of "npm run build": bundles the output of tsc into dist, as ES modules and as CommonJS.
 // Each entry point becomes one file, because Node.js needs time for each file that it loads.
-import { existsSync, readdirSync, readFileSync, rmSync } from 'node:fs';
-import { posix, relative, resolve, sep } from 'node:path';
+import { readdirSync, readFileSync, rmSync } from 'node:fs';
+import { basename, posix, relative, resolve, sep } from 'node:path';
 import { transformSync } from '@swc/core';
 
 /** The `outDir` of tsconfig.build.json. */
@@ -9,10 +9,10 @@ const COMPILED = 'dist-tsc';
 /** The chunks that several entries share, and the modules that each of them contains. */
 const SHARED_CHUNKS = {
   core: /^(core|errors|utils)\//,
-  diagnostics: /^(diagnostics\/reports|jobs\/records)\//,
+  diagnostics: /^features\/(diagnostics\/reports|jobs\/records)\//,
   memory: /^backends\/memory\//,
-  nest: /^((?!index|validate)[^/]+$|diagnostics\/[^/]+$|(decorators|discovery|filters|interceptors|interop|invocation|jobs|shutdown|transactions\/(discovery|interop))\/)/,
-  survey: /^diagnostics\/survey\//,
+  nest: /^((?!index)[^/]+$|(decorators|discovery|filters|interceptors|interop|invocation|logging|shutdown)\/|features\/(diagnostics\/[^/]+$|(jobs|transactions\/(discovery|interop))\/))/,
+  survey: /^features\/diagnostics\/survey\//,
 };
 /** The relative path of an import in a declaration file. */
 const RELATIVE_IMPORT = /(?<=(?:from |import[ (])['"])\.[^'"]+(?=\.js['"])/g;
@@ -20,21 +20,14 @@ const RELATIVE_IMPORT = /(?<=(?:from |import[ (])['"])\.[^'"]+(?=\.js['"])/g;
 const PRIVATE_MEMBER = /^(?: +\/\*\*(?:(?!\*\/)[^])*\*\/\n)? +private (?!constructor).*;\n/gm;
 
 const packageJson = JSON.parse(readFileSync('package.json', 'utf8'));
-/** The modules that `exports` in package.json names, such as `redis/index`. */
-const entries = Object.values(packageJson.exports).flatMap(
-  (target) => /^\.\/dist\/(.+)\.js$/.exec(target.default)?.[1] ?? [],
-);
+/** The entry points: `nestjs-locked`, and `nestjs-locked/<name>` for each file in lib/entries. */
+const ENTRIES = ['index', ...readdirSync('lib/entries').map((file) => `entries/${basename(file, '.ts')}`)];
 /** The module that `bin` in package.json names. Nothing imports it, so it needs no types and no CommonJS copy. */
-const COMMAND = 'cli/main';
-/** dist has no folder `features`, so that `nestjs-locked/transactions` is found in `dist/transactions`. */
-const toPublished = (module) => module.replace(/^features\//, '');
-const toCompiled = (entry) => (existsSync(`${COMPILED}/${entry}.js`) ? entry : `features/${entry}`);
-const getPublishedPath = (path) => toPublished(relative(COMPILED, path).split(sep).join('/'));
+const COMMAND = 'features/cli/main';
+const getPathInLib = (path) => relative(COMPILED, path).split(sep).join('/');
 
 export default {
-  input: Object.fromEntries(
-    [...entries, COMMAND].map((entry) => [entry, resolve(COMPILED, `${toCompiled(entry)}.js`)]),
-  ),
+  input: Object.fromEntries([...ENTRIES, COMMAND].map((entry) => [entry, resolve(COMPILED, `${entry}.js`)])),
   external: (name, importer, isResolved) => importer !== undefined && !isResolved && !name.startsWith('.'),
   treeshake: false,
   // The value of a top-level `this`, which TypeScript's decorator helpers read.
@@ -45,9 +38,9 @@ export default {
   plugins: [cleanFolders(), embedDashboardPage(), embedVersion(), emitBothModuleFormats(), emitDeclarations()],
   output: {
     dir: 'dist',
-    manualChunks: (path) => Object.keys(SHARED_CHUNKS).find((name) => SHARED_CHUNKS[name].test(getPublishedPath(path))),
+    manualChunks: (path) => Object.keys(SHARED_CHUNKS).find((name) => SHARED_CHUNKS[name].test(getPathInLib(path))),
     chunkFileNames: ({ name, moduleIds }) =>
-      `chunks/${name in SHARED_CHUNKS ? `${name}.js` : getPublishedPath(moduleIds.at(-1)).replaceAll('/', '-')}`,
+      `chunks/${name in SHARED_CHUNKS ? `${name}.js` : getPathInLib(moduleIds.at(-1)).replaceAll('/', '-')}`,
     hoistTransitiveImports: false,
     minifyInternalExports: false,
   },
@@ -115,19 +108,13 @@ function emitDeclarations() {
   return {
     name: 'emit-declarations',
     generateBundle() {
-      const modules = new Set(entries.map(toCompiled));
+      const modules = new Set(ENTRIES);
       // The loop also visits the modules that it adds to the set.
       for (const module of modules) {
-        const toPublishedImport = (path) => {
-          const imported = posix.join(posix.dirname(module), path);
-          modules.add(imported);
-          return posix.relative(posix.dirname(toPublished(module)), toPublished(imported)).replace(/^(?!\.)/, './');
-        };
-        const source = readFileSync(`${COMPILED}/${module}.d.ts`, 'utf8')
-          .replace(PRIVATE_MEMBER, '')
-          .replace(RELATIVE_IMPORT, toPublishedImport);
+        const source = readFileSync(`${COMPILED}/${module}.d.ts`, 'utf8').replace(PRIVATE_MEMBER, '');
+        for (const [path] of source.matchAll(RELATIVE_IMPORT)) modules.add(posix.join(posix.dirname(module), path));
         for (const folder of ['', 'commonjs/']) {
-          this.emitFile({ type: 'asset', fileName: `${folder}${toPublished(module)}.d.ts`, source });
+          this.emitFile({ type: 'asset', fileName: `${folder}${module}.d.ts`, source });
         }
       }
     },

@@ -1,5 +1,5 @@
-// The entry point `nestjs-locked`. Each backend has a separate entry point, such as `nestjs-locked/redis`, so that an
-// application loads only the client library that it uses.
+// The entry point `nestjs-locked`. The others, such as `nestjs-locked/redis`, are the files in `entries`. Each backend
+// has its own, so that an application loads only the client library that it uses.
 export * from './core/index.js';
 export { InjectLockService } from './decorators/inject-lock-service.decorator.js';
 export { LeaderElection } from './features/jobs/decorators/leader-election.decorator.js';

@@ -37,7 +37,7 @@ const entries = Object.entries(readPackageJson().exports).flatMap(([subpath, tar
 it.each(entries)(
   'the exports of $subpath have the tag @experimental exactly if they are experimental',
   ({ subpath, file }) => {
-    const docstrings = [...findDocstrings(sources.has(file) ? file : `features/${file}`)];
+    const docstrings = [...findDocstrings(file)];
     expect(docstrings).not.toEqual([]);
     const wrong = docstrings.filter(
       ([name, docstring]) =>
@@ -56,6 +56,6 @@ it.each(entries)('a page for users names each class, function and constant of $s
   );
   const words = new Set(pages.join('\n').match(/\w+/g));
   const types = new Set([...sources.values()].join('\n').match(/(?<=^export (?:type|interface) )\w+/gm));
-  const names = [...findDocstrings(sources.has(file) ? file : `features/${file}`).keys()];
+  const names = [...findDocstrings(file).keys()];
   expect(names.filter((name) => !types.has(name) && !words.has(name))).toEqual([]);
 });

@@ -41,12 +41,12 @@ describe('the published package', () => {
   });
 
   it('reads no file of its own at run time, because a bundled application has none', () => {
-    const libraries = packed.filter((path) => /^dist\/(?!cli\/).+\.js$/.test(path));
+    const libraries = packed.filter((path) => /^dist\/(?!features\/cli\/).+\.js$/.test(path));
     expect(libraries.filter((path) => /new URL\(['"]\./.test(read(path)))).toEqual([]);
   });
 
   it('has an entry point for transactions that loads without Nest, as the command needs it', () => {
-    const args = ['--eval', "import('./package/dist/transactions/index.js')"];
+    const args = ['--eval', "import('./package/dist/entries/transactions.js')"];
     expect(execFileSync(process.execPath, args, { cwd: folder, encoding: 'utf8' })).toBe('');
   });
 

@@ -44,7 +44,7 @@ it('without the features and their wiring, the lock compiles, runs a method and 
   for (const path of ['lib', 'package.json', 'tsconfig.json', 'tsconfig.build.json'])
     cpSync(join(ROOT, path), join(folder, path), { recursive: true });
   symlinkSync(join(ROOT, 'node_modules'), join(folder, 'node_modules'), 'junction');
-  for (const path of ['lib/features', 'lib/testing']) rmSync(join(folder, path), { recursive: true });
+  for (const path of ['lib/entries', 'lib/features', 'lib/testing']) rmSync(join(folder, path), { recursive: true });
   const featureImports = /^(import|export) [^;]+'\.\/features\/.+\n/gm;
   edit('lib/index.ts', (text) => text.replace(featureImports, ''));
   edit('lib/lock.module.ts', (text) =>

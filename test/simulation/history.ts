@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto';
 import { type LossReason } from '../../lib/core/index.js';
-import { type ClaimStatus } from '../../lib/backends/index.js';
+import { type ClaimStatus } from '../../lib/entries/backend.js';
 import { type Simulation } from './kernel/simulation.js';
 
 export type Call = 'attempt' | 'renew' | 'withdraw';

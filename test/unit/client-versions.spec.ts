@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import { RedisBackend, type RedisBackendOptions } from '../../lib/backends/redis/index.js';
+import { RedisBackend, type RedisBackendOptions } from '../../lib/entries/redis.js';
 import { assertNodeApiSupported } from '../../lib/backends/sqlite/sqlite.driver.js';
 import { LockConfigError } from '../../lib/core/index.js';
 import { getMetricsApi } from '../../lib/features/integrations/opentelemetry/get-metrics-api.js';

@@ -1,6 +1,6 @@
 import { type Clock, type Random } from '../../../lib/utils/clock.js';
 import { LockManager, type LockInfo } from '../../../lib/core/index.js';
-import { RedisBackend } from '../../../lib/backends/redis/index.js';
+import { RedisBackend } from '../../../lib/entries/redis.js';
 import type { RedisTransport } from '../../../lib/backends/redis/redis-transport.interface.js';
 import { loadScript } from '../../../lib/backends/redis/scripts/calls.lua.js';
 import type { Simulation } from '../../../test/simulation/kernel/simulation.js';

@@ -71,7 +71,7 @@ const SERVER_TYPES: readonly ServerType[] = [
     namespace: TABLE,
     async open({ url }, table) {
       findDriver('pg');
-      const { PostgresBackend } = await import('../../backends/postgres/index.js');
+      const { PostgresBackend } = await import('../../backends/postgres/postgres.backend.js');
       return new PostgresBackend({ url, table });
     },
   },
@@ -80,7 +80,7 @@ const SERVER_TYPES: readonly ServerType[] = [
     namespace: TABLE,
     async open({ url }, table) {
       findDriver('mysql2');
-      const { MysqlBackend } = await import('../../backends/mysql/index.js');
+      const { MysqlBackend } = await import('../../backends/mysql/mysql.backend.js');
       return new MysqlBackend({ url, table });
     },
   },
@@ -96,7 +96,7 @@ const SERVER_TYPES: readonly ServerType[] = [
         );
       }
       findDriver('mongodb');
-      const { MongoBackend } = await import('../../backends/mongodb/index.js');
+      const { MongoBackend } = await import('../../backends/mongodb/mongo.backend.js');
       return new MongoBackend({ url, database, collection });
     },
   },
@@ -106,7 +106,7 @@ const SERVER_TYPES: readonly ServerType[] = [
     async open({ auth, hosts, path, hasQuery }, root) {
       if (hasQuery) throw createFormatError('zookeeper://user:password@host:2181,host:2181/chroot');
       findDriver('zookeeper');
-      const { ZooKeeperBackend } = await import('../../backends/zookeeper/index.js');
+      const { ZooKeeperBackend } = await import('../../backends/zookeeper/zookeeper.backend.js');
       return new ZooKeeperBackend({ connect: `${hosts}${path}`, root, auth });
     },
   },
@@ -115,7 +115,7 @@ const SERVER_TYPES: readonly ServerType[] = [
     namespace: { option: 'prefix', defaultValue: DEFAULT_ETCD_PREFIX },
     async open({ scheme, auth, hosts, path, hasQuery }, prefix) {
       if (hosts === '' || path.length > 1 || hasQuery) throw createFormatError('etcd://user:password@a:2379,b:2379');
-      const { EtcdBackend } = await import('../../backends/etcd/index.js');
+      const { EtcdBackend } = await import('../../backends/etcd/etcd.backend.js');
       const protocol = scheme === 'etcds' ? 'https' : 'http';
       const url = hosts.split(',').map((host) => `${protocol}://${/:\d+$/.test(host) ? host : `${host}:2379`}`);
       return new EtcdBackend({ url, prefix, username: auth?.user, password: auth?.password });
@@ -133,7 +133,7 @@ const SERVER_TYPES: readonly ServerType[] = [
       if (stats.size === 0 && !actsAsApplication) {
         throw new LockConfigError('The SQLite file is empty. Check the URL, or start the application first.');
       }
-      const { SqliteBackend } = await import('../../backends/sqlite/index.js');
+      const { SqliteBackend } = await import('../../backends/sqlite/sqlite.backend.js');
       return new SqliteBackend({ file });
     },
   },
@@ -207,7 +207,7 @@ async function openRedis(
 ): Promise<LockBackend> {
   const { url } = address;
   const hasIoredis = findDriver('ioredis', 'redis') === 'ioredis';
-  const { RedisBackend } = await import('../../backends/redis/index.js');
+  const { RedisBackend } = await import('../../backends/redis/redis.backend.js');
   // Only the command `check` prints warnings.
   const open = (connection: RedisConnectionOptions) =>
     new RedisBackend({ ...connection, prefix, minReplicas, acceptLossOnRestart, onWarning: () => undefined });

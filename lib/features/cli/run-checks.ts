@@ -6,7 +6,7 @@ import type { LockBackend } from '../../core/contract/lock-backend.interface.js'
 import type { RecordStore } from '../../core/contract/record-store.interface.js';
 import type { LockManager } from '../../core/lock-manager.js';
 import { LockConfigError } from '../../errors/lock-config.error.js';
-import type { SqlTransaction } from '../transactions/index.js';
+import type { SqlTransaction } from '../transactions/fence.types.js';
 import type { Target } from './open-backend.js';
 
 export interface CheckResult {
@@ -93,7 +93,7 @@ async function checkRecords(records: RecordStore, name: string): Promise<void> {
 
 /** Fences a transaction, which verifies the table, and rolls the transaction back. */
 async function checkFenceTable(lock: Lock, dialect: 'postgres' | 'mysql', url: string, table: string): Promise<void> {
-  const { fence } = await import('../transactions/index.js');
+  const { fence } = await import('../transactions/fence.js');
   const { query, end } = await (dialect === 'postgres' ? connectToPostgres(url) : connectToMysql(url));
   try {
     await query('BEGIN', []);

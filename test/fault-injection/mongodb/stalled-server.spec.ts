@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
-import { MongoBackend } from '../../../lib/backends/mongodb/index.js';
+import { MongoBackend } from '../../../lib/entries/mongodb.js';
 import { LockManager } from '../../../lib/core/index.js';
 import { afterTest, closeAfterTest, stallConnections, startProxy } from '../../support/backends/store-setup.js';
 import { type TcpProxy } from '../../support/proxies/tcp-proxy.js';

@@ -2,7 +2,7 @@ import { afterAll, describe, expect } from '@jest/globals';
 import { Cluster, Redis } from 'ioredis';
 import { Redis as Redis5 } from 'ioredis5';
 import { createClient, createCluster } from 'redis';
-import type { RedisConnectionOptions } from '../../../lib/backends/redis/index.js';
+import type { RedisConnectionOptions } from '../../../lib/entries/redis.js';
 import { LockConfigError } from '../../../lib/core/index.js';
 import { it, startSingleNodeCluster, type TestRedis, untilWaiting } from '../../support/backends/test-redis.js';
 import { type RedisServer } from '../../support/servers/redis-server.js';

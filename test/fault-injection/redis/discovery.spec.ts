@@ -2,7 +2,7 @@ import { describe, expect } from '@jest/globals';
 import { Cluster, Redis } from 'ioredis';
 import { Cluster as Cluster5, Redis as Redis5 } from 'ioredis5';
 import { createCluster, createSentinel } from 'redis';
-import { type RedisConnectionOptions } from '../../../lib/backends/redis/index.js';
+import { type RedisConnectionOptions } from '../../../lib/entries/redis.js';
 import { type LockManager } from '../../../lib/core/index.js';
 import { it, startSingleNodeCluster, type TestRedis, untilWaiting } from '../../support/backends/test-redis.js';
 import { startRedisCluster } from '../../support/servers/redis-cluster.js';

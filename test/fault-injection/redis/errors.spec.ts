@@ -4,7 +4,7 @@ import { inspect } from 'node:util';
 import { afterAll, beforeAll, describe, expect, jest, test } from '@jest/globals';
 import { Cluster, Redis } from 'ioredis';
 import { createClientPool } from 'redis';
-import { RedisBackend, type RedisBackendOptions } from '../../../lib/backends/redis/index.js';
+import { RedisBackend, type RedisBackendOptions } from '../../../lib/entries/redis.js';
 import { classifyError } from '../../../lib/backends/redis/redis.errors.js';
 import { LockBackendError, LockConfigError, LockManager } from '../../../lib/index.js';
 import {

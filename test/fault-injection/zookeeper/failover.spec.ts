@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { describe, expect, it } from '@jest/globals';
-import { ZooKeeperBackend } from '../../../lib/backends/zookeeper/index.js';
+import { ZooKeeperBackend } from '../../../lib/entries/zookeeper.js';
 import { type LockManager } from '../../../lib/core/index.js';
 import { openManager } from '../../support/backends/test-zookeeper.js';
 import { startZooKeeperEnsemble } from '../../support/servers/zookeeper-ensemble.js';

@@ -6,9 +6,9 @@ import type { Server } from 'node:http';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
-import { PostgresBackend } from '../../../lib/backends/postgres/index.js';
-import { RedisBackend } from '../../../lib/backends/redis/index.js';
-import { LockDashboardModule } from '../../../lib/features/dashboard/index.js';
+import { PostgresBackend } from '../../../lib/entries/postgres.js';
+import { RedisBackend } from '../../../lib/entries/redis.js';
+import { LockDashboardModule } from '../../../lib/entries/dashboard.js';
 import {
   type AcquireOptions,
   JobScheduler,

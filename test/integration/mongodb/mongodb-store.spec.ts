@@ -1,10 +1,10 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { type Collection, type Db, MongoClient, type MongoClientOptions } from 'mongodb';
 import mongoose from 'mongoose';
-import type { Version } from '../../../lib/backends/index.js';
-import type { MongoBackendOptions } from '../../../lib/backends/mongodb/index.js';
+import type { Version } from '../../../lib/entries/backend.js';
+import type { MongoBackendOptions } from '../../../lib/entries/mongodb.js';
 import { MongoStore } from '../../../lib/backends/mongodb/mongo.store.js';
-import { describeStoreConformance } from '../../../lib/testing/conformance/index.js';
+import { describeStoreConformance } from '../../../lib/entries/conformance.js';
 import { createWrite, getVersion, writeAll } from '../../../lib/testing/conformance/store/store-calls.js';
 import {
   A,

@@ -2,7 +2,7 @@ import { afterAll, beforeAll, expect, it } from '@jest/globals';
 import { LockManager } from 'nestjs-locked';
 import { fence, fenceTableSql } from 'nestjs-locked/transactions';
 import { DataSource, type EntityManager } from 'typeorm';
-import { MemoryBackend } from '../../../lib/backends/memory/index.js';
+import { MemoryBackend } from '../../../lib/entries/memory.js';
 import { type MariaDbServer, startMariaDb } from '../../support/servers/mariadb-server.js';
 import { until } from '../../support/time/until.js';
 

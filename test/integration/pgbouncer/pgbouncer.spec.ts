@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { describe, expect, it } from '@jest/globals';
 import pg from 'pg';
-import { CasBackend } from '../../../lib/backends/index.js';
+import { CasBackend } from '../../../lib/entries/backend.js';
 import { LockManager } from '../../../lib/core/index.js';
 import { breakTheLock } from '../../../demo/break-the-lock/break-the-lock.js';
 import { openDatabase } from '../../../demo/break-the-lock/open-database.js';

@@ -1,6 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
-import { CasBackend } from '../../../lib/backends/index.js';
-import { postgresTableSql } from '../../../lib/backends/postgres/index.js';
+import { CasBackend } from '../../../lib/entries/backend.js';
+import { postgresTableSql } from '../../../lib/entries/postgres.js';
 import type { PostgresStore } from '../../../lib/backends/postgres/postgres.store.js';
 import { createWrite, getVersion } from '../../../lib/testing/conformance/store/store-calls.js';
 import { inOpenTransaction, openStore, server } from '../../support/backends/postgres-setup.js';

@@ -2,7 +2,7 @@ import { once } from 'node:events';
 import { type AddressInfo, createServer, Socket } from 'node:net';
 import { beforeAll, describe, expect, it, jest } from '@jest/globals';
 import type pg from 'pg';
-import type { PostgresBackendOptions } from '../../../lib/backends/postgres/index.js';
+import type { PostgresBackendOptions } from '../../../lib/entries/postgres.js';
 import { PostgresPool } from '../../../lib/backends/postgres/postgres-pool.js';
 import { PostgresStore } from '../../../lib/backends/postgres/postgres.store.js';
 import { isLockError, LockConfigError } from '../../../lib/core/index.js';

@@ -2,7 +2,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, jest } from '@jest/globals';
 import pg from 'pg';
-import { CasBackend } from '../../../lib/backends/index.js';
+import { CasBackend } from '../../../lib/entries/backend.js';
 import { LockManager } from '../../../lib/core/index.js';
 import { prepareConcurrentRequests } from '../../support/backends/concurrent-requests.js';
 import { inOpenTransaction, openStore, waitForBlocked } from '../../support/backends/postgres-setup.js';

@@ -6,7 +6,7 @@ import { fenceTableSql } from 'nestjs-locked/transactions';
 import type { Pool } from 'pg';
 import { DatabaseService } from '../../../docs/snippets/transactions/database.service.js';
 import { WalletsService } from '../../../docs/snippets/transactions/wallets.service.js';
-import { MemoryBackend } from '../../../lib/backends/memory/index.js';
+import { MemoryBackend } from '../../../lib/entries/memory.js';
 import { type PostgresServer, startPostgres } from '../../support/servers/postgres-server.js';
 
 describe('a fenced transaction on PostgreSQL', () => {

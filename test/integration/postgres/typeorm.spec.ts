@@ -11,7 +11,7 @@ import {
   runInTransaction,
   Transactional,
 } from 'typeorm-transactional';
-import { MemoryBackend } from '../../../lib/backends/memory/index.js';
+import { MemoryBackend } from '../../../lib/entries/memory.js';
 import { LogCollector, startHttpApp, startApp } from '../../support/applications/apps.js';
 import { createTypeOrmHost } from '../../support/applications/create-transaction-host.js';
 import { type PostgresServer, startPostgres } from '../../support/servers/postgres-server.js';

@@ -4,7 +4,7 @@ import { afterAll, beforeAll, describe, expect, jest } from '@jest/globals';
 import { type Redis } from 'ioredis';
 import { Redis as Redis5 } from 'ioredis5';
 import { createClient } from 'redis';
-import { type RedisConnectionOptions } from '../../../lib/backends/redis/index.js';
+import { type RedisConnectionOptions } from '../../../lib/entries/redis.js';
 import { LockConfigError } from '../../../lib/index.js';
 import { it, startSingleNodeCluster, type TestRedis, untilWaiting } from '../../support/backends/test-redis.js';
 import { until } from '../../support/time/until.js';

@@ -1,5 +1,5 @@
 import { LockManager } from '../../../lib/index.js';
-import { RedisBackend } from '../../../lib/backends/redis/index.js';
+import { RedisBackend } from '../../../lib/entries/redis.js';
 
 const backend = new RedisBackend({ url: process.argv[2]!, commandTimeoutMs: 30_000, onWarning: () => undefined });
 const locks = new LockManager({ backend, leaseMs: 60_000 });

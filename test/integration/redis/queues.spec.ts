@@ -1,7 +1,7 @@
 import { randomUUID } from 'node:crypto';
 import { describe, expect } from '@jest/globals';
-import { type BackendClaim, type ClaimRequest, type ClaimStatus } from '../../../lib/backends/index.js';
-import { type RedisBackend } from '../../../lib/backends/redis/index.js';
+import { type BackendClaim, type ClaimRequest, type ClaimStatus } from '../../../lib/entries/backend.js';
+import { type RedisBackend } from '../../../lib/entries/redis.js';
 import { it } from '../../support/backends/test-redis.js';
 import { until } from '../../support/time/until.js';
 

@@ -1,5 +1,5 @@
 import { describe, expect } from '@jest/globals';
-import { type RedisBackend } from '../../../lib/backends/redis/index.js';
+import { type RedisBackend } from '../../../lib/entries/redis.js';
 import { it, type TestRedis } from '../../support/backends/test-redis.js';
 import { readMinimalPermissions } from '../../support/suites/redis-conformance.js';
 import { until } from '../../support/time/until.js';

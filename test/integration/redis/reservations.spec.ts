@@ -1,6 +1,6 @@
 import { describe, expect } from '@jest/globals';
-import { type BackendClaim, type ClaimRequest, type ReservationResponse } from '../../../lib/backends/index.js';
-import { type RedisBackend } from '../../../lib/backends/redis/index.js';
+import { type BackendClaim, type ClaimRequest, type ReservationResponse } from '../../../lib/entries/backend.js';
+import { type RedisBackend } from '../../../lib/entries/redis.js';
 import { systemClock } from '../../../lib/utils/clock.js';
 import { it } from '../../support/backends/test-redis.js';
 import { until } from '../../support/time/until.js';

@@ -1,6 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
-import { type BackendClaim, CasBackend } from '../../../lib/backends/index.js';
-import { SharedMemoryBackend } from '../../../lib/backends/shared-memory/index.js';
+import { type BackendClaim, CasBackend } from '../../../lib/entries/backend.js';
+import { SharedMemoryBackend } from '../../../lib/entries/shared-memory.js';
 import { SharedMemoryStore } from '../../../lib/backends/shared-memory/shared-memory.store.js';
 import { LockConfigError, LockManager } from '../../../lib/core/index.js';
 

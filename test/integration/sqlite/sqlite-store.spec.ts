@@ -18,7 +18,7 @@ import { afterAll, describe, expect, it } from '@jest/globals';
 import { isOnNetworkFileSystem, SqliteFile } from '../../../lib/backends/sqlite/sqlite-file.js';
 import { loadSqlite, type SqliteDatabase } from '../../../lib/backends/sqlite/sqlite.driver.js';
 import { SqliteStore } from '../../../lib/backends/sqlite/sqlite.store.js';
-import { describeStoreConformance } from '../../../lib/testing/conformance/index.js';
+import { describeStoreConformance } from '../../../lib/entries/conformance.js';
 import { createWrite } from '../../../lib/testing/conformance/store/store-calls.js';
 import { describeWithSqlite } from '../../support/backends/sqlite-node.js';
 import { A, ageMs, B, closeAfterTest, captureError, getWrittenVersion } from '../../support/backends/store-setup.js';

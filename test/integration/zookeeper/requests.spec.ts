@@ -1,5 +1,5 @@
 import { afterEach, describe, expect, it } from '@jest/globals';
-import { ZooKeeperBackend } from '../../../lib/backends/zookeeper/index.js';
+import { ZooKeeperBackend } from '../../../lib/entries/zookeeper.js';
 import { type SessionClock, systemDependencies } from '../../../lib/backends/zookeeper/session-dependencies.js';
 import { type LockBackend } from '../../../lib/core/contract/lock-backend.interface.js';
 import { TestZooKeeper } from '../../support/backends/test-zookeeper.js';

@@ -1,4 +1,4 @@
-import { MemoryBackend } from '../../../lib/backends/memory/index.js';
+import { MemoryBackend } from '../../../lib/entries/memory.js';
 import {
   type BackendClaim,
   type ClaimRequest,

@@ -7,8 +7,8 @@ import {
   type RecordContent,
   type RecordStore,
   type ReservationRequest,
-} from '../../../lib/backends/index.js';
-import { type MemoryBackend } from '../../../lib/backends/memory/index.js';
+} from '../../../lib/entries/backend.js';
+import { type MemoryBackend } from '../../../lib/entries/memory.js';
 import { createBrokenFixture, type BackendOverrides, type BackendBug } from './broken-backend.js';
 import { collectCases } from '../../support/suites/collect-cases.js';
 

@@ -1,7 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
-import { CasBackend } from '../../../lib/backends/index.js';
+import { CasBackend } from '../../../lib/entries/backend.js';
 import { MemoryStore } from '../../support/backends/memory.store.js';
-import { MemoryBackend } from '../../../lib/backends/memory/index.js';
+import { MemoryBackend } from '../../../lib/entries/memory.js';
 import { type LockBackend } from '../../../lib/core/contract/lock-backend.interface.js';
 import { createRandomGenerator } from '../../../lib/testing/conformance/create-random-generator.js';
 import { FaultyBackend } from '../../support/conformance/faulty.backend.js';

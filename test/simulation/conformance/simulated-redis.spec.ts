@@ -1,4 +1,4 @@
-import { RedisBackend } from '../../../lib/backends/redis/index.js';
+import { RedisBackend } from '../../../lib/entries/redis.js';
 import { loadScript } from '../../../lib/backends/redis/scripts/calls.lua.js';
 import { describeFullConformance } from '../../support/conformance/describe-full-conformance.js';
 import { WITHOUT_LOAD } from '../../support/suites/selections.js';

@@ -1,4 +1,4 @@
-import { type LockBackend } from '../../../lib/backends/index.js';
+import { type LockBackend } from '../../../lib/entries/backend.js';
 import { type Random } from '../../../lib/utils/clock.js';
 import { type Fault } from '../history.js';
 import { type Machine } from '../kernel/machine.js';

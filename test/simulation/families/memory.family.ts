@@ -4,9 +4,9 @@ import {
   type LockBackend,
   type ReservationRequest,
   type ReservationResponse,
-} from '../../../lib/backends/index.js';
+} from '../../../lib/entries/backend.js';
 import { type Clock } from '../../../lib/utils/clock.js';
-import { MemoryBackend } from '../../../lib/backends/memory/index.js';
+import { MemoryBackend } from '../../../lib/entries/memory.js';
 import { type Simulation } from '../kernel/simulation.js';
 import { OrderedChannel } from '../world/network.js';
 import { type SimulationContext } from '../world/simulation-context.js';

@@ -1,4 +1,4 @@
-import { RedisBackend } from '../../../lib/backends/redis/index.js';
+import { RedisBackend } from '../../../lib/entries/redis.js';
 import { loadScript } from '../../../lib/backends/redis/scripts/calls.lua.js';
 import { type SimulationContext } from '../world/simulation-context.js';
 import { type Network } from '../world/network.js';

@@ -1,4 +1,4 @@
-import { type LockBackend } from '../../../lib/backends/index.js';
+import { type LockBackend } from '../../../lib/entries/backend.js';
 import { createSimulatedBackend } from '../zookeeper/simulated-backend.js';
 import { Ensemble } from '../zookeeper/ensemble.js';
 import { type Member } from '../zookeeper/member.js';

@@ -1,6 +1,6 @@
 import type { CronTime } from 'cron';
-import { type MaybePromise, type LockBackend } from '../../../lib/backends/index.js';
-import { MemoryBackend } from '../../../lib/backends/memory/index.js';
+import { type MaybePromise, type LockBackend } from '../../../lib/entries/backend.js';
+import { MemoryBackend } from '../../../lib/entries/memory.js';
 import { LockConfigError, type LockEvent, LockManager } from '../../../lib/core/index.js';
 import type { JobTiming } from '../../../lib/features/jobs/engine/job-definition.interface.js';
 import { getCurrentRun, Job } from '../../../lib/features/jobs/engine/job.js';

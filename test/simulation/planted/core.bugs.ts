@@ -3,7 +3,7 @@ import {
   type ClaimRequest,
   type ClaimStatus,
   type LockBackend,
-} from '../../../lib/backends/index.js';
+} from '../../../lib/entries/backend.js';
 import type { LockRequest } from '../../../lib/core/api/options.js';
 import { LockBackendError } from '../../../lib/core/index.js';
 import { Claim } from '../../../lib/core/queue/claim.js';

@@ -1,4 +1,4 @@
-import { type ClaimRequest, type LockBackend, type ReservationRequest } from '../../../lib/backends/index.js';
+import { type ClaimRequest, type LockBackend, type ReservationRequest } from '../../../lib/entries/backend.js';
 import { QueueDraft } from '../../../lib/backends/cas/queue-draft.js';
 import { type LocalClaim } from '../../../lib/core/queue/local-claim.js';
 import { LocalQueue } from '../../../lib/core/queue/local-queue.js';

@@ -1,4 +1,4 @@
-import { type LockBackend } from '../../../lib/backends/index.js';
+import { type LockBackend } from '../../../lib/entries/backend.js';
 import { type LockEvent, LockManager } from '../../../lib/core/index.js';
 import { type Family, type Store } from '../families/family.js';
 import { type Fault, KEY_EVENTS } from '../history.js';

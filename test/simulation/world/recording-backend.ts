@@ -7,7 +7,7 @@ import {
   type RecordStore,
   type RenewResult,
   type ClaimStatus,
-} from '../../../lib/backends/index.js';
+} from '../../../lib/entries/backend.js';
 import { type Call, type History } from '../history.js';
 import { type Machine } from '../kernel/machine.js';
 

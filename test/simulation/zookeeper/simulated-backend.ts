@@ -1,5 +1,5 @@
 import { type Random } from '../../../lib/utils/clock.js';
-import { ZooKeeperBackend } from '../../../lib/backends/zookeeper/index.js';
+import { ZooKeeperBackend } from '../../../lib/entries/zookeeper.js';
 import { SimulatedDriver } from './simulated-driver.js';
 import { type Ensemble } from './ensemble.js';
 import { SimulatedRelay } from './simulated-relay.js';

@@ -2,7 +2,7 @@ import { type ChildProcess, fork } from 'node:child_process';
 import { once } from 'node:events';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
-import { CasBackend } from '../../../lib/backends/index.js';
+import { CasBackend } from '../../../lib/entries/backend.js';
 import { MemoryStore } from '../../support/backends/memory.store.js';
 import { LockBackendError, LockManager } from '../../../lib/core/index.js';
 import { type Clock, systemClock } from '../../../lib/utils/clock.js';

@@ -1,7 +1,7 @@
 import { Cluster } from 'ioredis';
 import { createClient } from 'redis';
 import { LockManager } from '../../../lib/core/index.js';
-import { RedisBackend, type RedisConnectionOptions } from '../../../lib/backends/redis/index.js';
+import { RedisBackend, type RedisConnectionOptions } from '../../../lib/entries/redis.js';
 
 /**
  * The state in which the process closes its manager:

@@ -3,7 +3,7 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import { afterAll, afterEach, beforeAll, describe, expect, it, jest } from '@jest/globals';
 import { Cluster } from 'ioredis';
 import { createClient, createCluster } from 'redis';
-import { type RedisConnectionOptions } from '../../../lib/backends/redis/index.js';
+import { type RedisConnectionOptions } from '../../../lib/entries/redis.js';
 import { startSingleNodeCluster, TestRedis } from '../../support/backends/test-redis.js';
 import { type RedisSentinel, startRedisSentinel } from '../../support/servers/redis-sentinel.js';
 import { type RedisServer, startRedisServer } from '../../support/servers/redis-server.js';

@@ -6,7 +6,7 @@ import { connect, createServer, type AddressInfo, type Socket } from 'node:net';
 import { pipeline } from 'node:stream';
 import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises';
 import { isMainThread, parentPort, Worker, workerData } from 'node:worker_threads';
-import { ZooKeeperBackend } from '../../../lib/backends/zookeeper/index.js';
+import { ZooKeeperBackend } from '../../../lib/entries/zookeeper.js';
 import { createDriverHandle } from '../../../lib/backends/zookeeper/zookeeper.driver.js';
 import { isLockError, LockManager } from '../../../lib/core/index.js';
 import { TcpProxy } from '../../support/proxies/tcp-proxy.js';

@@ -5,7 +5,7 @@ import { Injectable, Module, type Type } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { Cron, ScheduleModule, Timeout } from '@nestjs/schedule';
 import { JobScheduler, LockModule, LockService, OnOneInstance } from 'nestjs-locked';
-import type { RecordStore, StoredRecord } from '../../../lib/backends/index.js';
+import type { RecordStore, StoredRecord } from '../../../lib/entries/backend.js';
 import { JOB_PREFIX, type OutcomeEntry, parseJobRecord } from '../../../lib/features/jobs/records/job-record.js';
 import { type BackendAddress, openBackend } from '../../support/backends/backend-address.js';
 

@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { describe, expect } from '@jest/globals';
 import { LockManager } from '../../../lib/core/index.js';
-import { RedisBackend } from '../../../lib/backends/redis/index.js';
+import { RedisBackend } from '../../../lib/entries/redis.js';
 import { it, startStandby } from '../../support/backends/test-redis.js';
 
 const CALLS_PER_SECOND = 200;

@@ -1,7 +1,7 @@
 import { once } from 'node:events';
 import { Worker } from 'node:worker_threads';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
-import { SharedMemoryBackend } from '../../../lib/backends/shared-memory/index.js';
+import { SharedMemoryBackend } from '../../../lib/entries/shared-memory.js';
 import type { CompiledSources } from '../../support/processes/compiled-sources.js';
 import { compileWorkers } from '../../support/threads/compile-workers.js';
 import { type ContentionPlan, runContention, type ContentionResult } from '../../support/threads/run-contention.js';

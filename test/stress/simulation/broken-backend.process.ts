@@ -1,5 +1,5 @@
 // A child process of the conformance suite whose backend has the mistake that its argument names.
-import { MemoryBackend } from '../../../lib/backends/memory/index.js';
+import { MemoryBackend } from '../../../lib/entries/memory.js';
 import type { LockBackend } from '../../../lib/core/contract/lock-backend.interface.js';
 import { runConformanceProcess } from '../../support/conformance/run-conformance-process.js';
 

@@ -1,8 +1,8 @@
 import { join } from 'node:path';
 import { setImmediate as yieldToEventLoop } from 'node:timers/promises';
 import { describe, expect, it } from '@jest/globals';
-import { NotSentError } from '../../../lib/backends/index.js';
-import { MemoryBackend } from '../../../lib/backends/memory/index.js';
+import { NotSentError } from '../../../lib/entries/backend.js';
+import { MemoryBackend } from '../../../lib/entries/memory.js';
 import type { LockBackend } from '../../../lib/core/contract/lock-backend.interface.js';
 import { TYPESCRIPT_OPTIONS } from '../../support/conformance/conformance-process-args.js';
 import type { FullFixture } from '../../support/conformance/full-fixture.interface.js';

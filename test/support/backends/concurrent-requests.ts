@@ -5,7 +5,7 @@ import { text } from 'node:stream/consumers';
 import { expect } from '@jest/globals';
 import { Controller, Get, Param } from '@nestjs/common';
 import { Locked, LockModule, LockService } from 'nestjs-locked';
-import type { LockBackend } from 'nestjs-locked/backends';
+import type { LockBackend } from 'nestjs-locked/backend';
 import { startHttpApp, until } from '../applications/apps.js';
 
 /** No lease or timeout expires, and no renewal is due while a test runs. */

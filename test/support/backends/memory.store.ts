@@ -1,4 +1,4 @@
-import type { CasStore, CasWrite, Version, VersionedValue, WriteResult } from '../../../lib/backends/index.js';
+import type { CasStore, CasWrite, Version, VersionedValue, WriteResult } from '../../../lib/entries/backend.js';
 
 /** A `CasStore` in the memory of one process, for tests of `CasBackend`. */
 export class MemoryStore implements CasStore {

@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, jest } from '@jest/globals';
 import type pg from 'pg';
-import type { PostgresBackendOptions } from '../../../lib/backends/postgres/index.js';
+import type { PostgresBackendOptions } from '../../../lib/entries/postgres.js';
 import { PostgresStore } from '../../../lib/backends/postgres/postgres.store.js';
 import { type PostgresServer, startPostgres } from '../servers/postgres-server.js';
 import { COMMAND_TIMEOUT_MS } from '../time/fake-timeouts.js';

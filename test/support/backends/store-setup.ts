@@ -1,5 +1,5 @@
 import { afterEach, expect } from '@jest/globals';
-import type { CasStore, Version, WriteResult } from '../../../lib/backends/index.js';
+import type { CasStore, Version, WriteResult } from '../../../lib/entries/backend.js';
 import { TcpProxy } from '../proxies/tcp-proxy.js';
 
 export const A = Buffer.from('a');

@@ -1,5 +1,5 @@
 import { afterAll, beforeAll } from '@jest/globals';
-import { ZooKeeperBackend, type ZooKeeperBackendOptions } from '../../../lib/backends/zookeeper/index.js';
+import { ZooKeeperBackend, type ZooKeeperBackendOptions } from '../../../lib/entries/zookeeper.js';
 import { type Lock, LockManager, type LockManagerOptions } from '../../../lib/core/index.js';
 import {
   startZooKeeperServer,

@@ -1,4 +1,4 @@
-import type { CasStore, VersionedValue } from '../../../lib/backends/index.js';
+import type { CasStore, VersionedValue } from '../../../lib/entries/backend.js';
 
 /**
  * Returns the store as etcd is: it reports no ages, and has a timer for each key (see `CasWrite.timer`).

@@ -1,7 +1,7 @@
 // The child process of the conformance suite. Its argument is a ConformanceAddress, as JSON.
-import type { LockBackend } from '../../../lib/backends/index.js';
-import { MemoryBackend } from '../../../lib/backends/memory/index.js';
-import { SharedMemoryBackend } from '../../../lib/backends/shared-memory/index.js';
+import type { LockBackend } from '../../../lib/entries/backend.js';
+import { MemoryBackend } from '../../../lib/entries/memory.js';
+import { SharedMemoryBackend } from '../../../lib/entries/shared-memory.js';
 import { openBackend } from '../backends/backend-address.js';
 import type { ConformanceAddress } from './conformance-process-args.js';
 import { runConformanceProcess } from './run-conformance-process.js';

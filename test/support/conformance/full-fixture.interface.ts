@@ -4,7 +4,7 @@ import type {
   CaseSelectionOptions,
   ConformanceTag,
   SkippedTest,
-} from '../../../lib/testing/conformance/index.js';
+} from '../../../lib/entries/conformance.js';
 import type { ContextFixture } from '../../../lib/testing/conformance/test-context.js';
 
 /**

@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { beforeAll, expect, it } from '@jest/globals';
 import { type Lock, LockConfigError, LockLostError, LockManager } from 'nestjs-locked';
 import { fence, fenceTableSql } from 'nestjs-locked/transactions';
-import { MemoryBackend } from '../../../lib/backends/memory/index.js';
+import { MemoryBackend } from '../../../lib/entries/memory.js';
 import { INTERNALS } from '../../../lib/core/api/internals.js';
 import { CallCounter } from '../../../lib/features/diagnostics/reports/call-counter.js';
 import { type Outcome, sum } from '../../../lib/features/diagnostics/reports/operation-report.js';

@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, it } from '@jest/globals';
 import { FolderStore } from '../../../docs/snippets/folder-store/folder.store.js';
-import { CasBackend } from '../../../lib/backends/index.js';
+import { CasBackend } from '../../../lib/entries/backend.js';
 import { TYPESCRIPT_OPTIONS } from '../conformance/conformance-process-args.js';
 import { describeFullConformance } from '../conformance/describe-full-conformance.js';
 import type { FullSelection } from '../conformance/full-fixture.interface.js';

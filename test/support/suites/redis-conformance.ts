@@ -2,7 +2,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, it } from '@jest/globals';
 import { Cluster, type Redis } from 'ioredis';
-import { RedisBackend, type RedisConnectionOptions } from '../../../lib/backends/redis/index.js';
+import { RedisBackend, type RedisConnectionOptions } from '../../../lib/entries/redis.js';
 import { getConformanceProcessArgs } from '../conformance/conformance-process-args.js';
 import { describeFullConformance } from '../conformance/describe-full-conformance.js';
 import type { FullSelection } from '../conformance/full-fixture.interface.js';

@@ -1,5 +1,5 @@
 import { expect, it } from '@jest/globals';
-import { CasBackend, type CasStore } from '../../../lib/backends/index.js';
+import { CasBackend, type CasStore } from '../../../lib/entries/backend.js';
 import { listKeys } from '../backends/store-setup.js';
 import { until } from '../time/until.js';
 

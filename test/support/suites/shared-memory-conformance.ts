@@ -1,5 +1,5 @@
 import { it } from '@jest/globals';
-import { SharedMemoryBackend } from '../../../lib/backends/shared-memory/index.js';
+import { SharedMemoryBackend } from '../../../lib/entries/shared-memory.js';
 import { SharedMemoryStore } from '../../../lib/backends/shared-memory/shared-memory.store.js';
 import { getConformanceProcessArgs } from '../conformance/conformance-process-args.js';
 import { describeFullConformance } from '../conformance/describe-full-conformance.js';

@@ -2,7 +2,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, it } from '@jest/globals';
-import { SqliteBackend } from '../../../lib/backends/sqlite/index.js';
+import { SqliteBackend } from '../../../lib/entries/sqlite.js';
 import { SqliteStore } from '../../../lib/backends/sqlite/sqlite.store.js';
 import { describeWithSqlite } from '../backends/sqlite-node.js';
 import { getConformanceProcessArgs } from '../conformance/conformance-process-args.js';

@@ -1,7 +1,7 @@
 // What the stores of this package promise beyond the contract, which `describeStoreConformance` tests.
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, it } from '@jest/globals';
-import type { CasStore } from '../../../lib/backends/index.js';
+import type { CasStore } from '../../../lib/entries/backend.js';
 import { append, edit, replace } from '../../../lib/testing/conformance/store/edits.cases.js';
 import {
   createWrite,

@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, describe, it } from '@jest/globals';
-import { ZooKeeperBackend } from '../../../lib/backends/zookeeper/index.js';
+import { ZooKeeperBackend } from '../../../lib/entries/zookeeper.js';
 import { type LockBackend } from '../../../lib/core/contract/lock-backend.interface.js';
 import { RawZooKeeperClient } from '../backends/raw-zookeeper-client.js';
 import { getConformanceProcessArgs } from '../conformance/conformance-process-args.js';

@@ -1,6 +1,6 @@
 import { once } from 'node:events';
 import { Worker } from 'node:worker_threads';
-import { SharedMemoryBackend } from '../../../lib/backends/shared-memory/index.js';
+import { SharedMemoryBackend } from '../../../lib/entries/shared-memory.js';
 import { SharedMemoryStore } from '../../../lib/backends/shared-memory/shared-memory.store.js';
 
 /** The task of a thread. */

@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type MessagePort, parentPort, workerData } from 'node:worker_threads';
-import { SharedMemoryBackend } from '../../../lib/backends/shared-memory/index.js';
+import { SharedMemoryBackend } from '../../../lib/entries/shared-memory.js';
 import { LockManager } from '../../../lib/core/index.js';
 import type { Job } from './run-contention.js';
 

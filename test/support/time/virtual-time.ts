@@ -1,4 +1,4 @@
-import { type LockBackend } from '../../../lib/backends/index.js';
+import { type LockBackend } from '../../../lib/entries/backend.js';
 import { flushPromises, VirtualClock } from './virtual-clock.js';
 
 /**

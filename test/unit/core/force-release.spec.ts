@@ -1,7 +1,7 @@
 import { hostname } from 'node:os';
 import { describe, expect, it } from '@jest/globals';
-import { type ClaimRequest } from '../../../lib/backends/index.js';
-import { MemoryBackend } from '../../../lib/backends/memory/index.js';
+import { type ClaimRequest } from '../../../lib/entries/backend.js';
+import { MemoryBackend } from '../../../lib/entries/memory.js';
 import { type Lock, LockConfigError } from '../../../lib/core/index.js';
 import { NO_RETAINED_STATE, trackPromise, getRetainedState, TestCluster } from '../../support/backends/test-cluster.js';
 

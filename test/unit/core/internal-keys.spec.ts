@@ -1,7 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
 import { INTERNALS } from '../../../lib/core/api/internals.js';
 import { LockManager } from '../../../lib/core/lock-manager.js';
-import { TestingBackend } from '../../../lib/testing/index.js';
+import { TestingBackend } from '../../../lib/entries/testing.js';
 import { countKeys } from '../../support/conformance/memory.fixture.js';
 
 const KEY = 'nestjs-locked:tick:a';

@@ -1,6 +1,6 @@
 import { describe, expect, it, jest } from '@jest/globals';
 import { NoopLockService } from 'nestjs-locked/testing';
-import { MemoryBackend } from '../../../lib/backends/memory/index.js';
+import { MemoryBackend } from '../../../lib/entries/memory.js';
 import { type BackendClaim } from '../../../lib/core/contract/lock-backend.interface.js';
 import {
   type AcquireOptions,

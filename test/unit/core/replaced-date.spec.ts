@@ -8,7 +8,7 @@ afterAll(() => void (Date.now = now));
 
 it('a lock is held although Date.now was replaced before the package was loaded', async () => {
   const { LockManager } = await import('../../../lib/core/index.js');
-  const { MemoryBackend } = await import('../../../lib/backends/memory/index.js');
+  const { MemoryBackend } = await import('../../../lib/entries/memory.js');
   const locks = new LockManager({ backend: new MemoryBackend({ expires: true }), leaseMs: 600_000 });
   const lock = await locks.acquire('a');
   // A lock that read this date would take the jump for a suspension of the machine.

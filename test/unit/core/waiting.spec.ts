@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import { type LockBackend } from '../../../lib/backends/index.js';
+import { type LockBackend } from '../../../lib/entries/backend.js';
 import { LockBackendError, LockConfigError } from '../../../lib/core/index.js';
 import {
   FaultyNetwork,

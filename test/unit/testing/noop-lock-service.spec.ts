@@ -131,7 +131,9 @@ describe('NoopLockService outside of tests', () => {
   });
 
   it('is not mentioned in the rest of the package', () => {
-    const others = [...readSourceFiles('lib')].filter(([path]) => !path.startsWith('testing/'));
+    const others = [...readSourceFiles('lib')].filter(
+      ([path]) => !/^(testing\/|entries\/(conformance|testing)\.)/.test(path),
+    );
     for (const [, text] of others) expect(text).not.toMatch(/testing\/|Unlocked[A-Z]\w*Service/);
   });
 

@@ -1,7 +1,7 @@
 import { AsyncLocalStorage, AsyncResource } from 'node:async_hooks';
 import { afterEach, describe, expect, it, jest } from '@jest/globals';
 import { type Clock } from '../../../lib/utils/clock.js';
-import { MemoryBackend } from '../../../lib/backends/memory/index.js';
+import { MemoryBackend } from '../../../lib/entries/memory.js';
 import { LockManager } from '../../../lib/core/index.js';
 import { systemClock } from '../../../lib/utils/clock.js';
 import { TimerHeap } from '../../../lib/utils/timer-heap.js';

@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
-import { RedisBackend } from '../../../../lib/backends/redis/index.js';
+import { RedisBackend } from '../../../../lib/entries/redis.js';
 import { LockManager } from '../../../../lib/core/index.js';
 import { type RedisServer, startRedisServer } from '../../../support/servers/redis-server.js';
 import { until } from '../../../support/time/until.js';

@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { Queue } from 'bullmq';
-import { RedisBackend } from '../../../../lib/backends/redis/index.js';
+import { RedisBackend } from '../../../../lib/entries/redis.js';
 import { LockManager } from '../../../../lib/core/index.js';
 import { type PostgresServer, startPostgres } from '../../../support/servers/postgres-server.js';
 import { type RedisServer, startRedisServer } from '../../../support/servers/redis-server.js';

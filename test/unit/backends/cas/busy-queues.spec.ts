@@ -1,17 +1,17 @@
 import { beforeEach, describe, expect, it } from '@jest/globals';
 import { EtcdStore } from '../../../../lib/backends/etcd/etcd.store.js';
-import type { EtcdBackendOptions } from '../../../../lib/backends/etcd/index.js';
+import type { EtcdBackendOptions } from '../../../../lib/entries/etcd.js';
 import {
   type BackendClaim,
   CasBackend,
   type CasBackendOptions,
   type CasStore,
-} from '../../../../lib/backends/index.js';
+} from '../../../../lib/entries/backend.js';
 import { type Clock, type Random } from '../../../../lib/utils/clock.js';
 import { MemoryStore } from '../../../support/backends/memory.store.js';
-import type { PostgresBackendOptions } from '../../../../lib/backends/postgres/index.js';
+import type { PostgresBackendOptions } from '../../../../lib/entries/postgres.js';
 import { PostgresStore } from '../../../../lib/backends/postgres/postgres.store.js';
-import { SharedMemoryBackend, type SharedMemoryBackendOptions } from '../../../../lib/backends/shared-memory/index.js';
+import { SharedMemoryBackend, type SharedMemoryBackendOptions } from '../../../../lib/entries/shared-memory.js';
 import { SharedMemoryStore } from '../../../../lib/backends/shared-memory/shared-memory.store.js';
 import { LockManager } from '../../../../lib/core/index.js';
 import { NotSentError } from '../../../../lib/errors/not-sent.error.js';

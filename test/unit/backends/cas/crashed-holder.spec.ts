@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import { CasBackend, type CasBackendOptions, type ClaimStatus } from '../../../../lib/backends/index.js';
+import { CasBackend, type CasBackendOptions, type ClaimStatus } from '../../../../lib/entries/backend.js';
 import { MemoryStore } from '../../../support/backends/memory.store.js';
 import { countKeys } from '../../../support/conformance/memory.fixture.js';
 import { createRepeatableRandom } from '../../../support/time/repeatable-random.js';

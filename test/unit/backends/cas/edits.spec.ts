@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import type { BackendClaim, CasStore } from '../../../../lib/backends/index.js';
+import type { BackendClaim, CasStore } from '../../../../lib/entries/backend.js';
 import type { VirtualClock } from '../../../support/time/virtual-clock.js';
 import { ETCD, type Features, MYSQL, POSTGRES, ROUND_TRIP_MS, World } from './world.js';
 

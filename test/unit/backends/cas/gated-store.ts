@@ -1,4 +1,9 @@
-import { type CasStore, type CasWrite, type VersionedValue, type WriteResult } from '../../../../lib/backends/index.js';
+import {
+  type CasStore,
+  type CasWrite,
+  type VersionedValue,
+  type WriteResult,
+} from '../../../../lib/entries/backend.js';
 import { MemoryStore } from '../../../support/backends/memory.store.js';
 
 type Call = 'read' | 'write';

@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import { type BackendClaim, CasBackend } from '../../../../lib/backends/index.js';
+import { type BackendClaim, CasBackend } from '../../../../lib/entries/backend.js';
 import { LockManager } from '../../../../lib/core/index.js';
 import { trackPromise } from '../../../support/backends/test-cluster.js';
 import { createRepeatableRandom } from '../../../support/time/repeatable-random.js';

@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import type { CasStore } from '../../../../lib/backends/index.js';
+import type { CasStore } from '../../../../lib/entries/backend.js';
 import { trackPromise } from '../../../support/backends/test-cluster.js';
 import { type Features, MONGODB, MYSQL, World } from './world.js';
 

@@ -1,8 +1,8 @@
 import { describe, expect, it, jest } from '@jest/globals';
-import { CasBackend, type CasStore } from '../../../../lib/backends/index.js';
+import { CasBackend, type CasStore } from '../../../../lib/entries/backend.js';
 import { MemoryStore } from '../../../support/backends/memory.store.js';
 import { LockManager } from '../../../../lib/core/lock-manager.js';
-import { NestLocksStore } from '../../../../lib/features/integrations/nestjs-locks/index.js';
+import { NestLocksStore } from '../../../../lib/entries/nestjs-locks.js';
 import { countKeys } from '../../../support/conformance/memory.fixture.js';
 import { VirtualClock } from '../../../support/time/virtual-clock.js';
 import { createAgelessStore, GatedStore } from './gated-store.js';

@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import { type BackendClaim, CasBackend, type CasStore } from '../../../../lib/backends/index.js';
+import { type BackendClaim, CasBackend, type CasStore } from '../../../../lib/entries/backend.js';
 import { MemoryStore } from '../../../support/backends/memory.store.js';
 import { trackPromise } from '../../../support/backends/test-cluster.js';
 import { withTimers } from '../../../support/backends/with-timers.js';

@@ -1,6 +1,6 @@
 import { describe, expect, it, jest } from '@jest/globals';
 import { MemoryStore } from '../../../support/backends/memory.store.js';
-import { CasBackend } from '../../../../lib/backends/index.js';
+import { CasBackend } from '../../../../lib/entries/backend.js';
 import { LockManager } from '../../../../lib/core/index.js';
 import { VirtualClock } from '../../../support/time/virtual-clock.js';
 

@@ -1,4 +1,4 @@
-import { type BackendClaim, CasBackend, type CasStore } from '../../../../lib/backends/index.js';
+import { type BackendClaim, CasBackend, type CasStore } from '../../../../lib/entries/backend.js';
 import { MemoryStore } from '../../../support/backends/memory.store.js';
 import { LockManager, type LockManagerOptions } from '../../../../lib/core/index.js';
 import { trackPromise } from '../../../support/backends/test-cluster.js';

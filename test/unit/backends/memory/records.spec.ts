@@ -1,5 +1,5 @@
 import { expect, it } from '@jest/globals';
-import { MemoryBackend } from '../../../../lib/backends/memory/index.js';
+import { MemoryBackend } from '../../../../lib/entries/memory.js';
 import { VirtualClock } from '../../../support/time/virtual-clock.js';
 
 it('expired records that are never read again do not pile up in memory', async () => {

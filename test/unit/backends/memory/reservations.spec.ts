@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import { MemoryBackend } from '../../../../lib/backends/memory/index.js';
+import { MemoryBackend } from '../../../../lib/entries/memory.js';
 import { VirtualClock } from '../../../support/time/virtual-clock.js';
 
 describe('reservations in a memory backend whose claims do not expire', () => {

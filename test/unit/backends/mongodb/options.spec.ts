@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import { MongoBackend, type MongoBackendOptions } from '../../../../lib/backends/mongodb/index.js';
+import { MongoBackend, type MongoBackendOptions } from '../../../../lib/entries/mongodb.js';
 import { MongoStore } from '../../../../lib/backends/mongodb/mongo.store.js';
 import { LockConfigError } from '../../../../lib/core/index.js';
 import { closeAfterTest, expectAdvice } from '../../../support/backends/store-setup.js';

@@ -1,5 +1,5 @@
 import { beforeEach, describe, expect, it } from '@jest/globals';
-import { type ClaimStatus } from '../../../../lib/backends/index.js';
+import { type ClaimStatus } from '../../../../lib/entries/backend.js';
 import { RedisBucket } from '../../../../lib/backends/redis/redis-bucket.js';
 import { RedisChannel } from '../../../../lib/backends/redis/redis-channel.js';
 import { RedisClaim } from '../../../../lib/backends/redis/redis-claim.js';

@@ -1,5 +1,5 @@
 import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
-import { ZooKeeperBackend } from '../../../../lib/backends/zookeeper/index.js';
+import { ZooKeeperBackend } from '../../../../lib/entries/zookeeper.js';
 import { type LockBackend } from '../../../../lib/core/contract/lock-backend.interface.js';
 import { LockConfigError } from '../../../../lib/errors/lock-config.error.js';
 import { SimulatedDriver } from '../../../simulation/zookeeper/simulated-driver.js';

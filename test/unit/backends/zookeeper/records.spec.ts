@@ -1,5 +1,5 @@
 import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
-import { type ZooKeeperBackend } from '../../../../lib/backends/zookeeper/index.js';
+import { type ZooKeeperBackend } from '../../../../lib/entries/zookeeper.js';
 import { ZooKeeperClient } from '../../../../lib/backends/zookeeper/zookeeper-client.js';
 import { VirtualZooKeeper } from './virtual-zookeeper.js';
 

@@ -1,4 +1,4 @@
-import { type ZooKeeperBackend } from '../../../../lib/backends/zookeeper/index.js';
+import { type ZooKeeperBackend } from '../../../../lib/entries/zookeeper.js';
 import { SeededRandom } from '../../../simulation/kernel/seeded-random.js';
 import { Ensemble, type Timeline } from '../../../simulation/zookeeper/ensemble.js';
 import { createSimulatedBackend } from '../../../simulation/zookeeper/simulated-backend.js';

@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import { MemoryBackend } from '../../../../lib/backends/memory/index.js';
+import { MemoryBackend } from '../../../../lib/entries/memory.js';
 import { overwriteRecord } from '../../../../lib/core/contract/overwrite-record.js';
 
 const content = { value: 'value', ttlMs: 600_000 };

@@ -1,6 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
-import type { BackendClaim, ClaimStatus } from '../../../../lib/backends/index.js';
-import { MemoryBackend } from '../../../../lib/backends/memory/index.js';
+import type { BackendClaim, ClaimStatus } from '../../../../lib/entries/backend.js';
+import { MemoryBackend } from '../../../../lib/entries/memory.js';
 import { Claim, type ClaimListener } from '../../../../lib/core/queue/claim.js';
 import { Runtime } from '../../../../lib/core/runtime/runtime.js';
 import { LockConfigError } from '../../../../lib/errors/lock-config.error.js';

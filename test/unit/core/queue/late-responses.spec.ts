@@ -1,6 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import { type Clock } from '../../../../lib/utils/clock.js';
-import { MemoryBackend } from '../../../../lib/backends/memory/index.js';
+import { MemoryBackend } from '../../../../lib/entries/memory.js';
 import { INTERNALS } from '../../../../lib/core/api/internals.js';
 import type { ClaimStatus } from '../../../../lib/core/contract/lock-backend.interface.js';
 import { type Lock, LockBackendError, LockManager, LockNotAcquiredError } from '../../../../lib/core/index.js';

@@ -1,5 +1,5 @@
 import { afterEach, describe, expect, it, jest } from '@jest/globals';
-import { MemoryBackend } from '../../../../lib/backends/memory/index.js';
+import { MemoryBackend } from '../../../../lib/entries/memory.js';
 import { SharingSet } from '../../../../lib/core/contract/sharing-set.js';
 import { LockManager } from '../../../../lib/core/index.js';
 import {

@@ -1,7 +1,7 @@
 import assert from 'node:assert';
 import { describe, expect, it } from '@jest/globals';
 import { decideReservation } from '../../../../lib/core/contract/decide-reservation.js';
-import { NotSentError, type ReservationRequest, type ReservationResponse } from '../../../../lib/backends/index.js';
+import { NotSentError, type ReservationRequest, type ReservationResponse } from '../../../../lib/entries/backend.js';
 import {
   LockConfigError,
   type LockManager,

@@ -1,4 +1,4 @@
-import { CasBackend } from '../../../../lib/backends/index.js';
+import { CasBackend } from '../../../../lib/entries/backend.js';
 import { MemoryStore } from '../../../support/backends/memory.store.js';
 import { describeFullConformance } from '../../../support/conformance/describe-full-conformance.js';
 import { countKeys } from '../../../support/conformance/memory.fixture.js';

@@ -1,9 +1,9 @@
 import { describe, expect, it } from '@jest/globals';
-import { type CasStore, type VersionedValue } from '../../../../lib/backends/index.js';
+import { type CasStore, type VersionedValue } from '../../../../lib/entries/backend.js';
 import { MemoryStore } from '../../../support/backends/memory.store.js';
-import { SharedMemoryBackend } from '../../../../lib/backends/shared-memory/index.js';
+import { SharedMemoryBackend } from '../../../../lib/entries/shared-memory.js';
 import { SharedMemoryStore } from '../../../../lib/backends/shared-memory/shared-memory.store.js';
-import { describeStoreConformance, type TestRunner } from '../../../../lib/testing/conformance/index.js';
+import { describeStoreConformance, type TestRunner } from '../../../../lib/entries/conformance.js';
 import { sendWrite } from '../../../../lib/testing/conformance/store/store-calls.js';
 
 describeStoreConformance({

@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import { describeBackendConformance, type TestRunner } from '../../../../lib/testing/conformance/index.js';
+import { describeBackendConformance, type TestRunner } from '../../../../lib/entries/conformance.js';
 import { FaultyBackend } from '../../../support/conformance/faulty.backend.js';
 import type { FullFixture, FullSelector, FullSelection } from '../../../support/conformance/full-fixture.interface.js';
 import { createMemoryFixture } from '../../../support/conformance/memory.fixture.js';

@@ -1,5 +1,5 @@
 import { beforeEach, describe, expect, it, jest } from '@jest/globals';
-import { MemoryBackend } from '../../../../../lib/backends/memory/index.js';
+import { MemoryBackend } from '../../../../../lib/entries/memory.js';
 import { LockManager } from '../../../../../lib/core/index.js';
 import { readJobRuns } from '../../../../../lib/features/diagnostics/survey/job-runs.js';
 import type { JobRecord, OutcomeEntry, RunEntry } from '../../../../../lib/features/jobs/records/job-record.js';

@@ -1,5 +1,5 @@
 import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
-import { MemoryBackend } from '../../../../../lib/backends/memory/index.js';
+import { MemoryBackend } from '../../../../../lib/entries/memory.js';
 import { INTERNALS } from '../../../../../lib/core/api/internals.js';
 import { LockManager } from '../../../../../lib/core/index.js';
 import { buildViewModel } from '../../../../../lib/features/dashboard/view-model.js';

@@ -21,5 +21,12 @@ export {
   type StoredRecord,
 } from '../core/contract/record-store.interface.js';
 export { NotSentError } from '../errors/not-sent.error.js';
-export { CasBackend, type CasBackendOptions } from './cas/cas.backend.js';
-export type { CasEdit, CasStore, CasWrite, Version, VersionedValue, WriteResult } from './cas/cas-store.interface.js';
+export { CasBackend, type CasBackendOptions } from '../backends/cas/cas.backend.js';
+export type {
+  CasEdit,
+  CasStore,
+  CasWrite,
+  Version,
+  VersionedValue,
+  WriteResult,
+} from '../backends/cas/cas-store.interface.js';

@@ -1,2 +1,0 @@
-export { EtcdBackend } from './etcd.backend.js';
-export type { EtcdBackendOptions, EtcdTlsOptions } from './etcd.options.js';

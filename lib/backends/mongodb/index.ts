@@ -1,2 +1,0 @@
-export { MongoBackend } from './mongo.backend.js';
-export type { MongoBackendOptions, MongoClientLike, MongooseConnectionLike } from './mongo.options.js';

@@ -1,2 +1,0 @@
-export { RedisBackend } from './redis.backend.js';
-export type { RedisBackendOptions, RedisConnectionOptions } from './redis.options.js';

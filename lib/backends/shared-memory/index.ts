@@ -1,3 +1,0 @@
-export { type SharedMemorySizeOptions } from './buckets.js';
-export { SharedMemoryBackend } from './shared-memory.backend.js';
-export type { SharedMemoryBackendOptions } from './shared-memory.store.js';

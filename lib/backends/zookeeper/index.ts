@@ -1,2 +1,0 @@
-export { ZooKeeperBackend } from './zookeeper.backend.js';
-export type { ZooKeeperBackendOptions } from './zookeeper.options.js';

@@ -1,0 +1,1 @@
+export { MemoryBackend } from '../backends/memory/memory.backend.js';

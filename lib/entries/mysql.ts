@@ -1,0 +1,3 @@
+export { MysqlBackend } from '../backends/mysql/mysql.backend.js';
+export type { MysqlBackendOptions, MysqlConnectionOptions } from '../backends/mysql/mysql.options.js';
+export { mysqlTableSql } from '../backends/mysql/mysql.schema.js';

@@ -1,0 +1,1 @@
+export { NestLocksStore } from '../features/integrations/nestjs-locks/nest-locks.store.js';

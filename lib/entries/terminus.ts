@@ -1,0 +1,1 @@
+export { LockHealthIndicator, type LockPingCheckOptions } from '../features/integrations/terminus/lock.health.js';

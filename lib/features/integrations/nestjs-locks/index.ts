@@ -1,1 +1,0 @@
-export { NestLocksStore } from './nest-locks.store.js';

@@ -1,2 +1,0 @@
-export { LockTelemetryModule } from './lock-telemetry.module.js';
-export type { LockTelemetryOptions } from './observe-locks.js';

@@ -1,1 +1,0 @@
-export { LockHealthIndicator, type LockPingCheckOptions } from './lock.health.js';

@@ -1,3 +1,0 @@
-export { attachLockService } from './attach-lock-service.js';
-export { TestingBackend } from './testing.backend.js';
-export { NoopLockService } from './noop-lock.service.js';
