@@ -17,11 +17,8 @@ const NEST_PACKAGES = packages('@nestjs/common', '@nestjs/core', 'reflect-metada
 const SERVICE_FILES = [
   'lock.constants.ts',
   'lock-module-options.interface.ts',
-  'validate-async-options.util.ts',
-  'loss-logger.ts',
   'lock.service.ts',
-  'get-lock-service-token.util.ts',
-  'get-lock-modules.util.ts',
+  'discovery/get-lock-modules.util.ts',
 ];
 const SERVICE = [...CORE, NEST_PACKAGES, inLib('interop', ...SERVICE_FILES)];
 const NEST_FOLDERS = ['invocation', 'interceptors', 'decorators', 'discovery', 'filters', 'shutdown'];
@@ -51,7 +48,8 @@ const LAYERS = [
   [['backends/postgres'], [...CAS, inLib('backends/sql'), packages('pg')]],
 
   [['interop'], [BASE, NEST_PACKAGES]],
-  [SERVICE_FILES, SERVICE],
+  [['logging'], [...CORE, NEST_PACKAGES]],
+  [SERVICE_FILES, [...SERVICE, inLib('logging')]],
   // The memory backend is the default of LockModule, and has the locks if a test has mocked the lock service.
   [['invocation'], [...SERVICE, inLib('backends/memory')]],
   [['decorators'], [...SERVICE, inLib('invocation')]],

@@ -11,12 +11,11 @@ export type { LockErrorResponse, LockErrorResponseFactory } from './errors/lock-
 export { LockErrorFilter } from './filters/lock-error.filter.js';
 export type { LockInterceptorOptions } from './interceptors/lock-interceptor-options.interface.js';
 export { LockInterceptor } from './interceptors/lock.interceptor.js';
-export { getLockServiceToken } from './get-lock-service-token.util.js';
 export type { LockBusyContext, LockedOptions, LockSignal } from './invocation/locked-options.interface.js';
 export type { LockModuleExtras, LockModuleOptions, LockOptionsFactory } from './lock-module-options.interface.js';
 export { LOCK_MODULE_OPTIONS } from './lock.constants.js';
 export { LockModule } from './lock.module.js';
-export { LockService } from './lock.service.js';
+export { getLockServiceToken, LockService } from './lock.service.js';
 export type { ProviderKey } from './features/jobs/scheduling/create-key-resolver.js';
 export type {
   JobOptions,

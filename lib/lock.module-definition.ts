@@ -1,5 +1,5 @@
 import { ConfigurableModuleBuilder, type DynamicModule, type Provider } from '@nestjs/common';
-import { getLockServiceToken } from './get-lock-service-token.util.js';
+import { getLockServiceToken } from './lock.service.js';
 import { provideOnce } from './interop/provide-once.util.js';
 import type { LockModuleExtras, LockModuleOptions } from './lock-module-options.interface.js';
 import { DEFAULT_MODULE_NAME, LOCK_MODULE_OPTIONS } from './lock.constants.js';

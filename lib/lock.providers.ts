@@ -5,11 +5,10 @@ import { MANAGER_OPTION_RULES } from './core/api/options.js';
 import type { LockBackend } from './core/contract/lock-backend.interface.js';
 import { getApplicationName } from './discovery/application-name.util.js';
 import { LockConfigError } from './errors/lock-config.error.js';
-import { getLockServiceToken } from './get-lock-service-token.util.js';
 import { provideOnce } from './interop/provide-once.util.js';
 import type { LockModuleExtras, LockModuleOptions } from './lock-module-options.interface.js';
 import { LOCK_MODULE_NAME, LOCK_MODULE_OPTIONS } from './lock.constants.js';
-import { LockService } from './lock.service.js';
+import { getLockServiceToken, LockService } from './lock.service.js';
 import {
   BOOLEAN_RULE,
   FUNCTION_RULE,
@@ -17,7 +16,7 @@ import {
   type OptionRules,
   validateOptions,
 } from './utils/validate-options.js';
-import { assertFactoryOptions } from './validate-async-options.util.js';
+import { assertFactoryOptions } from './utils/validate-async-options.js';
 
 /** The rules of the options that Nest needs before it calls an options factory. */
 export const EXTRA_RULES: OptionRules<LockModuleExtras> = { name: MODULE_NAME_RULE, isGlobal: BOOLEAN_RULE };

@@ -3,9 +3,10 @@ import { Injectable, Logger, SetMetadata } from '@nestjs/common';
 import { INTERNALS } from './core/api/internals.js';
 import type { LeaderOptions } from './core/api/lock-options.interface.js';
 import { LockManager } from './core/lock-manager.js';
+import { LockConfigError } from './errors/lock-config.error.js';
 import { quote } from './errors/messages.js';
-import { LOCK_SERVICE_METADATA } from './lock.constants.js';
-import { LossLogger } from './loss-logger.js';
+import { DEFAULT_MODULE_NAME, LOCK_SERVICE_METADATA } from './lock.constants.js';
+import { LossLogger } from './logging/loss-logger.js';
 
 /**
  * Acquires, inspects and releases locks. LockModule provides it:
@@ -61,4 +62,18 @@ export function isLockServiceOfAnotherCopy(token: unknown): boolean {
  */
 export function isMock(service: Partial<LockManager>): boolean {
   return typeof service[INTERNALS]?.taskRuntime?.hasClosed !== 'boolean';
+}
+
+/**
+ * Returns the injection token of a LockService, for example for `overrideProvider` in a test.
+ *
+ * @param name The `name` option of the LockModule. Without a name, the token is the LockService class.
+ * @throws LockConfigError if the name is not a string or is empty.
+ */
+export function getLockServiceToken(name: string = DEFAULT_MODULE_NAME): typeof LockService | string {
+  if (typeof name !== 'string' || name === '') {
+    const actual = name === '' ? "''" : typeof name;
+    throw new LockConfigError(`The name of a LockModule must be a string that is not empty, not ${actual}`);
+  }
+  return name === DEFAULT_MODULE_NAME ? LockService : `LockService:${name}`;
 }

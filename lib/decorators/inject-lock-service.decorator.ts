@@ -1,5 +1,5 @@
 import { Inject } from '@nestjs/common';
-import { getLockServiceToken } from '../get-lock-service-token.util.js';
+import { getLockServiceToken } from '../lock.service.js';
 
 /**
  * Injects the LockService of the LockModule with this name, for applications that have several LockModules:

@@ -1,6 +1,6 @@
 import { Logger, type OnModuleDestroy, type OnModuleInit } from '@nestjs/common';
 import type { DiscoveryService, ModulesContainer } from '@nestjs/core';
-import { getLockModules } from '../get-lock-modules.util.js';
+import { getLockModules } from './get-lock-modules.util.js';
 import { getEagerModules, getStaticInstances, isTransient } from '../interop/nest-core.adapter.js';
 import { getDecoratedMethods, getInstanceWrappers } from '../interop/providers.util.js';
 import { type Method, unwrapMethod, walkPrototypeChain } from '../interop/wrap-method.util.js';

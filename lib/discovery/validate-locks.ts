@@ -1,7 +1,7 @@
 import { Logger } from '@nestjs/common';
 import type { ModulesContainer } from '@nestjs/core';
 import { LockConfigError } from '../errors/lock-config.error.js';
-import { getLockModules, type ImportedLockModule } from '../get-lock-modules.util.js';
+import { getLockModules, type ImportedLockModule } from './get-lock-modules.util.js';
 import { isQueueListener } from '../interop/bull.adapter.js';
 import { GATEWAY_HOOKS, isGateway } from '../interop/websockets.adapter.js';
 import { findMethod } from '../interop/wrap-method.util.js';

@@ -15,7 +15,7 @@ import { LockConfigError } from '../errors/lock-config.error.js';
 import type { LockErrorResponse } from '../errors/lock-error-response.interface.js';
 import type { LockNotAcquiredError } from '../errors/lock-not-acquired.error.js';
 import { isLockError, type LockError, type LockErrorCode, wasThrownByBody } from '../errors/lock.error.js';
-import { getLockModules } from '../get-lock-modules.util.js';
+import { getLockModules } from '../discovery/get-lock-modules.util.js';
 import { findGrpcCall, type GrpcCall } from '../interop/microservices.adapter.js';
 import { getCaughtTypes, getGlobalFilters, matchesError } from '../interop/nest-core.adapter.js';
 

@@ -7,7 +7,7 @@ import {
 } from '@nestjs/common';
 import type { HttpAdapterHost, ModulesContainer } from '@nestjs/core';
 import { INTERNALS } from '../core/api/internals.js';
-import { getLockModules, getLockServices } from '../get-lock-modules.util.js';
+import { getLockModules, getLockServices } from '../discovery/get-lock-modules.util.js';
 import { type DrainOptions, HttpDrainer } from './http-drainer.js';
 
 /**

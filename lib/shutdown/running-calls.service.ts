@@ -1,7 +1,7 @@
 import type { OnApplicationShutdown } from '@nestjs/common';
 import type { ModulesContainer } from '@nestjs/core';
 import { INTERNALS } from '../core/api/internals.js';
-import { getLockServices } from '../get-lock-modules.util.js';
+import { getLockServices } from '../discovery/get-lock-modules.util.js';
 
 /**
  * Waits for the running calls of all lock services, before the `onApplicationShutdown` hooks of other modules close the

@@ -1,5 +1,6 @@
 // `npm run typecheck` compiles this file, which is never run. It sets exactOptionalPropertyTypes, with which an
 // optional property accepts undefined only if its type says so.
+import type { ConfigurableModuleAsyncOptions } from '@nestjs/common';
 import {
   type AcquireOptions,
   type JobOptions,
@@ -25,6 +26,7 @@ import type { RedisBackendOptions } from 'nestjs-locked/redis';
 import type { LockPingCheckOptions } from 'nestjs-locked/terminus';
 import type { MongoFenceOptions, SqlFenceOptions } from 'nestjs-locked/transactions';
 import type { ZooKeeperBackendOptions } from 'nestjs-locked/zookeeper';
+import type { AsyncOptions } from '../../lib/utils/validate-async-options.js';
 
 declare const config: { readonly waitMs?: number };
 
@@ -71,3 +73,7 @@ export type Accepted = [
   None<Refusing<LockPingCheckOptions>>,
   None<Refusing<CaseSelectionOptions>>,
 ];
+
+// `forRootAsync` refuses an option that it does not know, so it must know each option of Nest.
+declare const asyncOption: keyof ConfigurableModuleAsyncOptions<unknown>;
+export const knownAsyncOption: keyof AsyncOptions = asyncOption;

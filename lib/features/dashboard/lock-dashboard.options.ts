@@ -8,7 +8,7 @@ import {
   type OptionRules,
   validateOptions,
 } from '../../utils/validate-options.js';
-import { assertFactoryOptions } from '../../validate-async-options.util.js';
+import { assertFactoryOptions } from '../../utils/validate-async-options.js';
 
 /** Options of `LockDashboardModule.forRoot` and of the factory of `forRootAsync`. */
 export interface LockDashboardOptions {

@@ -5,7 +5,7 @@ import { INTERNALS } from '../../core/api/internals.js';
 import type { ProcessInfo } from '../../core/api/process-info.js';
 import type { LockManager } from '../../core/lock-manager.js';
 import { LockConfigError } from '../../errors/lock-config.error.js';
-import { getLockModules } from '../../get-lock-modules.util.js';
+import { getLockModules } from '../../discovery/get-lock-modules.util.js';
 import { getReporter } from '../diagnostics/process-reporter.provider.js';
 import { LockScanner } from '../diagnostics/survey/lock-scanner.js';
 import type { ViewModel } from '../diagnostics/survey/survey.interface.js';

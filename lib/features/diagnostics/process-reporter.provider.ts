@@ -1,7 +1,6 @@
 import type { FactoryProvider } from '@nestjs/common';
 import { INTERNALS } from '../../core/api/internals.js';
-import { getLockServiceToken } from '../../get-lock-service-token.util.js';
-import { isMock, LockService } from '../../lock.service.js';
+import { getLockServiceToken, isMock, LockService } from '../../lock.service.js';
 import { ProviderMap } from '../../utils/provider-map.js';
 import { ProcessReporter } from './reports/process-reporter.js';
 

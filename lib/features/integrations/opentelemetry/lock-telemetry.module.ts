@@ -1,7 +1,7 @@
 import { type DynamicModule, Module, type OnApplicationShutdown, type OnModuleInit } from '@nestjs/common';
 import { ModulesContainer } from '@nestjs/core';
 import { INTERNALS } from '../../../core/api/internals.js';
-import { getLockServices } from '../../../get-lock-modules.util.js';
+import { getLockServices } from '../../../discovery/get-lock-modules.util.js';
 import { type LockTelemetryOptions, observeLocks } from './observe-locks.js';
 import { observeContendedHolds } from './observe-metrics.js';
 

@@ -4,10 +4,9 @@ import * as terminus from '@nestjs/terminus';
 import type { LockManager } from '../../../core/lock-manager.js';
 import { LockConfigError } from '../../../errors/lock-config.error.js';
 import { isLockError } from '../../../errors/lock.error.js';
-import { getLockServiceToken } from '../../../get-lock-service-token.util.js';
 import { formatModuleImport } from '../../../invocation/inject-lock-service.util.js';
 import { DEFAULT_MODULE_NAME } from '../../../lock.constants.js';
-import { LockService } from '../../../lock.service.js';
+import { getLockServiceToken, LockService } from '../../../lock.service.js';
 import { systemClock } from '../../../utils/clock.js';
 import {
   createMillisecondsRule,

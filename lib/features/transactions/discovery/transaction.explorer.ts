@@ -3,7 +3,7 @@ import type { ModulesContainer } from '@nestjs/core';
 import { INTERNALS } from '../../../core/api/internals.js';
 import type { LockObserver } from '../../../core/api/lock-observer.interface.js';
 import { isRefusal } from '../../../core/api/assert-not-in-transaction.js';
-import { getLockModules } from '../../../get-lock-modules.util.js';
+import { getLockModules } from '../../../discovery/get-lock-modules.util.js';
 import { describeLockInTransaction, findLocksInTransactions } from './find-locks-in-transactions.js';
 
 const refusalLogger: LockObserver = {

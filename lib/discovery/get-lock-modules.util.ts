@@ -1,9 +1,8 @@
 import type { ModulesContainer } from '@nestjs/core';
-import { getLockServiceToken } from './get-lock-service-token.util.js';
-import { isRequestScoped } from './interop/nest-core.adapter.js';
-import type { LockModuleOptions } from './lock-module-options.interface.js';
-import { LOCK_MODULE_NAME, LOCK_MODULE_OPTIONS } from './lock.constants.js';
-import { isMock, LockService } from './lock.service.js';
+import { isRequestScoped } from '../interop/nest-core.adapter.js';
+import type { LockModuleOptions } from '../lock-module-options.interface.js';
+import { LOCK_MODULE_NAME, LOCK_MODULE_OPTIONS } from '../lock.constants.js';
+import { getLockServiceToken, isMock, LockService } from '../lock.service.js';
 
 /** A LockModule that an application has imported. */
 export interface ImportedLockModule {

@@ -1,10 +1,10 @@
 // These are the real timers. With fake ones, a test that runs all of its timers would see those of this class.
 import { setImmediate, setTimeout } from 'node:timers';
 import { Logger } from '@nestjs/common';
-import { INTERNALS } from './core/api/internals.js';
-import type { LockObserver, Loss } from './core/api/lock-observer.interface.js';
-import type { LockManager } from './core/lock-manager.js';
-import { quote, withDocsLink } from './errors/messages.js';
+import { INTERNALS } from '../core/api/internals.js';
+import type { LockObserver, Loss } from '../core/api/lock-observer.interface.js';
+import type { LockManager } from '../core/lock-manager.js';
+import { quote, withDocsLink } from '../errors/messages.js';
 
 /** The shortest time between two warnings about losses. */
 const LOG_INTERVAL_MS = 500;

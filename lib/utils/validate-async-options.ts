@@ -1,5 +1,4 @@
-import type { ConfigurableModuleAsyncOptions } from '@nestjs/common';
-import { LockConfigError } from './errors/lock-config.error.js';
+import { LockConfigError } from '../errors/lock-config.error.js';
 import {
   ARRAY_RULE,
   FUNCTION_RULE,
@@ -7,11 +6,15 @@ import {
   type OptionRule,
   type OptionRules,
   validateOptions,
-} from './utils/validate-options.js';
+} from './validate-options.js';
 
+/** The options of Nest's `ConfigurableModuleAsyncOptions`, with values that have not been checked yet. */
+export type AsyncOptions = Partial<
+  Record<'imports' | 'inject' | 'provideInjectionTokensFrom' | 'useFactory' | 'useClass' | 'useExisting', unknown>
+>;
 type ExtraRules = Readonly<Record<string, OptionRule>>;
 
-const ASYNC_OPTION_RULES: OptionRules<ConfigurableModuleAsyncOptions<unknown>> = {
+const ASYNC_OPTION_RULES: OptionRules<AsyncOptions> = {
   imports: ARRAY_RULE,
   inject: ARRAY_RULE,
   provideInjectionTokensFrom: ARRAY_RULE,
@@ -26,11 +29,7 @@ const ASYNC_OPTION_RULES: OptionRules<ConfigurableModuleAsyncOptions<unknown>> =
  * @param extraRules The rules of the options that are set next to the factory.
  * @throws LockConfigError if an option is unknown or invalid, or if there is no factory.
  */
-export function validateAsyncOptions(
-  options: Partial<Record<'useFactory' | 'useClass' | 'useExisting', unknown>>,
-  extraRules: ExtraRules,
-  moduleName: string,
-): void {
+export function validateAsyncOptions(options: AsyncOptions, extraRules: ExtraRules, moduleName: string): void {
   validateOptions(options, { ...ASYNC_OPTION_RULES, ...extraRules }, `${moduleName}.forRootAsync`);
   if ((options.useFactory ?? options.useClass ?? options.useExisting) === undefined)
     throw new LockConfigError(`${moduleName}.forRootAsync: set useFactory, useClass or useExisting`);
