@@ -1,4 +1,4 @@
-import { isLockError, LockError } from './lock.error.js';
+import { hasLockErrorBrand, LockError } from './lock.error.js';
 import { withDocsLink, quote } from './messages.js';
 
 /**
@@ -7,7 +7,7 @@ import { withDocsLink, quote } from './messages.js';
  * @internal
  */
 export function isForcedRelease(error: unknown): boolean {
-  return isLockError(error) && (error as Partial<LockLostError>).reason === 'forced';
+  return hasLockErrorBrand(error) && (error as Partial<LockLostError>).reason === 'forced';
 }
 
 /** The text of the error message for each reason why a lock can be lost. */

@@ -22,10 +22,11 @@ export abstract class LockError extends Error {
 }
 
 /**
- * Returns whether the value is an error of this package. Unlike `instanceof`, it also recognizes the errors of another
- * copy of the package in the same process.
+ * Returns whether the value is a LockError of any copy of this package. `isLockError` adds the types of the subclasses.
+ *
+ * @internal
  */
-export function isLockError(error: unknown): error is LockError {
+export function hasLockErrorBrand(error: unknown): error is LockError {
   return typeof error === 'object' && error !== null && BRAND in error;
 }
 
@@ -37,7 +38,7 @@ const errorsThrownByBodies = new WeakSet<object>();
  * @internal
  */
 export function markThrownByBody(error: unknown): void {
-  if (isLockError(error)) errorsThrownByBodies.add(error);
+  if (hasLockErrorBrand(error)) errorsThrownByBodies.add(error);
 }
 
 /**

@@ -1,4 +1,4 @@
-import { isLockError } from './lock.error.js';
+import { isLockError } from './is-lock-error.js';
 
 /**
  * A request was not sent, so it had no effect. A backend should reject with this error when it is certain that the

@@ -1,6 +1,6 @@
 import type { Db, Document, MongoClient } from 'mongodb';
 import { createBackendClosedError } from '../../errors/lock-config.error.js';
-import { isLockError } from '../../errors/lock.error.js';
+import { isLockError } from '../../errors/is-lock-error.js';
 import { toNotSentError } from '../../errors/not-sent.error.js';
 import { hideFromLoggers } from '../../utils/logging.js';
 import { ResponseTimeouts } from '../../utils/response-timeouts.js';

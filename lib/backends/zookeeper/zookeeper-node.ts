@@ -1,4 +1,4 @@
-import { isLockError } from '../../errors/lock.error.js';
+import { isLockError } from '../../errors/is-lock-error.js';
 import type { ZooKeeperClient } from './zookeeper-client.js';
 import { formatClaimData, type Queue, parseQueue } from './node-names.js';
 import type { Stat } from './zookeeper.driver.js';

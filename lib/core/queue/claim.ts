@@ -21,7 +21,7 @@
  * `onLossHandled` follows each `onLost`, after the withdrawal has started if there is one.
  */
 import type { LossReason } from '../../errors/lock-lost.error.js';
-import { isLockError } from '../../errors/lock.error.js';
+import { isLockError } from '../../errors/is-lock-error.js';
 import { NotSentError } from '../../errors/not-sent.error.js';
 import { getRetryDelayMs } from '../../utils/backoff.js';
 import { type Instant, NEVER, readClocks } from '../../utils/clock.js';

@@ -1,6 +1,6 @@
 import { LockNotAcquiredError } from '../../errors/lock-not-acquired.error.js';
 import { LockReentrancyError } from '../../errors/lock-reentrancy.error.js';
-import { isLockError } from '../../errors/lock.error.js';
+import { isLockError } from '../../errors/is-lock-error.js';
 import { getRetryDelayMs } from '../../utils/backoff.js';
 import { retry } from '../../utils/retry.js';
 import type { LockManagerOptions, RunOptions } from '../api/lock-options.interface.js';

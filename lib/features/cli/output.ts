@@ -1,5 +1,5 @@
 import { parseArgs } from 'node:util';
-import { isLockError } from '../../errors/lock.error.js';
+import { isLockError } from '../../errors/is-lock-error.js';
 import { escapeText } from '../diagnostics/survey/format.js';
 import { type Environment, OPTIONS } from './options.js';
 import { findSecrets, redact } from './redact.js';

@@ -4,7 +4,7 @@ import { TICK_KEY_PREFIX } from '../../core/api/keys.js';
 import type { Lock } from '../../core/api/lock.interface.js';
 import { lockContextStorage } from '../../core/handles/lock-context.js';
 import { LockConfigError } from '../../errors/lock-config.error.js';
-import { isLockError } from '../../errors/lock.error.js';
+import { isLockError } from '../../errors/is-lock-error.js';
 import { quote } from '../../errors/messages.js';
 import { isName, type OptionRule, type OptionRules, validateOptions } from '../../utils/validate-options.js';
 import { isMongoSession } from './clients/recognize-mongodb.js';

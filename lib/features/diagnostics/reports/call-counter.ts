@@ -1,6 +1,6 @@
 import { INTERNAL_KEY_PREFIX, MAX_KEY_BYTES } from '../../../core/api/keys.js';
 import type { Call, CallResult, LockObserver, Loss } from '../../../core/api/lock-observer.interface.js';
-import { isLockError } from '../../../errors/lock.error.js';
+import { isLockError } from '../../../errors/is-lock-error.js';
 import { truncate } from '../../../errors/messages.js';
 import type { Clock } from '../../../utils/clock.js';
 import { jobOperations } from '../../jobs/records/job-operations.js';

@@ -3,7 +3,7 @@ import { INTERNALS } from '../../../core/api/internals.js';
 import { INTERNAL_KEY_PREFIX } from '../../../core/api/keys.js';
 import { LockManager } from '../../../core/lock-manager.js';
 import { CALL_TIMEOUT_MS } from '../../../core/runtime/backend-call.js';
-import { isLockError } from '../../../errors/lock.error.js';
+import { isLockError } from '../../../errors/is-lock-error.js';
 import { getMessageWithoutDocsLink } from '../../../errors/messages.js';
 
 /** The result of a probe counts for this long. */

@@ -1,6 +1,6 @@
 import type { Attributes } from '@opentelemetry/api';
 import type { EventOrigin } from '../../../core/api/lock-event.interface.js';
-import { isLockError } from '../../../errors/lock.error.js';
+import { isLockError } from '../../../errors/is-lock-error.js';
 
 /** The name of the meter and the tracer, and the base name of the diagnostics channels that the core publishes to. */
 export const INSTRUMENTATION_NAME = 'nestjs-locked';

@@ -4,7 +4,7 @@ import { INTERNALS } from '../../../core/api/internals.js';
 import type { TaskRuntime } from '../../../core/api/lock-manager-internals.interface.js';
 import { parseProcessInfo } from '../../../core/api/process-info.js';
 import type { LockManager } from '../../../core/lock-manager.js';
-import { isLockError } from '../../../errors/lock.error.js';
+import { isLockError } from '../../../errors/is-lock-error.js';
 import { describeError } from '../records/describe-error.js';
 import { isCursorInFuture, type JobRecord, type OutcomeEntry, type RunEntry } from '../records/job-record.js';
 import {

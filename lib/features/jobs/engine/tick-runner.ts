@@ -4,7 +4,7 @@ import type { TickOutcome } from '../../../core/api/lock-event.interface.js';
 import type { TaskRuntime } from '../../../core/api/lock-manager-internals.interface.js';
 import type { Lock } from '../../../core/api/lock.interface.js';
 import type { LockManager } from '../../../core/lock-manager.js';
-import { isLockError } from '../../../errors/lock.error.js';
+import { isLockError } from '../../../errors/is-lock-error.js';
 import { retry } from '../../../utils/retry.js';
 import { sleep } from '../../../utils/sleep.js';
 import { describeError } from '../records/describe-error.js';
