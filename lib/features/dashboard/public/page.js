@@ -1,3 +1,13 @@
+/**
+ * `npm run typecheck` checks this script against the types of the server. So give a type to each parameter that takes a
+ * part of the view model.
+ *
+ * @import { Outcome } from '../../diagnostics/reports/operation-report.js'
+ * @import {
+ *   CallerView, Figure, JobRow, KeyRow, OperationRow, Perishable, ProcessRow, QueueView, RunView, Severity, ViewModel,
+ * } from '../../diagnostics/survey/survey.interface.js'
+ */
+
 /** The delay before the next poll after a request has failed. */
 const RETRY_DELAY_MS = 2_000;
 const TIMEOUT_MS = 10_000;
@@ -6,11 +16,21 @@ const MAX_LINKS = 5;
 const PLOT_WIDTH = 300;
 const PLOT_HEIGHT = 40;
 
-/** The titles of the outcomes of a call. Each has a tile, and a column in the table of operations. */
-const OUTCOMES = Object.entries({ ran: 'Ran', busy: 'Busy', timedOut: 'Timed out', lost: 'Lost', failed: 'Failed' });
+/** @type {[Outcome, string][]} The outcomes of a call, with their titles. Each has a tile, and a column in a table. */
+const OUTCOMES = [
+  ['ran', 'Ran'],
+  ['busy', 'Busy'],
+  ['timedOut', 'Timed out'],
+  ['lost', 'Lost'],
+  ['failed', 'Failed'],
+];
 
 const CIRCLE = 'M12 2.5a9.5 9.5 0 1 0 0 19a9.5 9.5 0 0 0 0-19z';
-/** The SVG path of each state and severity. Their shapes differ, because not everyone can tell their colors apart. */
+/**
+ * The SVG path of each state and severity. Their shapes differ, because not everyone can tell their colors apart.
+ *
+ * @type {Record<ViewModel['state'] | Severity, string>}
+ */
 const ICONS = {
   critical: 'M8 2.5h8L21.5 8v8L16 21.5H8L2.5 16V8zM12 7.5v5.5M12 16.5v.1',
   warning: 'M12 3l10 17.5H2zM12 10v4M12 17.2v.1',
@@ -19,7 +39,7 @@ const ICONS = {
   ok: `${CIRCLE}M7.8 12.3l2.9 2.9l5.5-5.9`,
 };
 
-/** The latest view model from the server. See `ViewModel` in survey.interface.ts for its fields. */
+/** @type {ViewModel} The latest view model from the server. */
 let state;
 /** When the page has received `state`, by the clock of the browser. */
 let receivedAt = 0;
@@ -118,6 +138,7 @@ function getSelectedKey() {
   return { key: decodeLeniently(key), service: new URLSearchParams(rest.join('&')).get('service') ?? undefined };
 }
 
+/** @param {Pick<KeyRow, 'service' | 'key'>} row */
 function buildKeyLink({ service, key }) {
   const name = service === state.services[0] ? '' : `&service=${encodeURIComponent(service)}`;
   return `#${encodeURI(key).replace(/[#&]/g, encodeURIComponent)}${name}`;
@@ -166,6 +187,11 @@ function renderVerdict(level, headline, details, problemCount) {
   render('gaps', ...details.map((sentence) => createElement('li', {}, ...buildSentence(sentence))));
 }
 
+/**
+ * @param {Outcome} name
+ * @param {string} title
+ * @param {Figure} figure
+ */
 function buildFigure(name, title, { points, staleMs, value }) {
   const peak = Math.max(...points);
   const label = `${title}: ${formatCount(value, 'call')} in five minutes, at most ${formatNumber(peak)} in 10 s`;
@@ -204,7 +230,11 @@ function buildBars(heights) {
   ];
 }
 
-/** Builds one line with the title of a finding, which opens to show its details and its remedy. */
+/**
+ * Builds one line with the title of a finding, which opens to show its details and its remedy.
+ *
+ * @param {ViewModel['findings'][number]} finding
+ */
 function buildFinding({ id, isHanging, keys, remedy, sentence, service, severity, since, title }) {
   const links = keys.slice(0, MAX_LINKS).map((key) => createKeyLink(service, key));
   const more = keys.length > MAX_LINKS ? span('muted', `and ${formatNumber(keys.length - MAX_LINKS)} more`) : '';
@@ -239,8 +269,10 @@ function buildSentence(sentence) {
   return parts.map((part, index) => (index % 2 === 0 ? part : createElement('code', { title: part }, part)));
 }
 
+/** @param {readonly OperationRow[]} rows */
 function buildOperationsTable(rows) {
   if (rows.length === 0) return createEmptyText('No call was reported.');
+  /** @param {OperationRow} row */
   const buildName = ({ operation, service, severity }) =>
     createName(
       severity,
@@ -249,14 +281,19 @@ function buildOperationsTable(rows) {
     );
   return createTable(rows, ({ operation, service }) => JSON.stringify([service, operation]), [
     ['Operation', 'plain wide', buildName],
-    ...OUTCOMES.map(([name, title]) => [
-      title,
-      'number',
-      ({ totals }) => (totals[name] === 0 ? '' : formatNumber(totals[name])),
-    ]),
+    ...OUTCOMES.map(buildOutcomeColumn),
   ]);
 }
 
+/**
+ * @param {[Outcome, string]} outcome
+ * @returns {Column<OperationRow>}
+ */
+function buildOutcomeColumn([name, title]) {
+  return [title, 'number', ({ totals }) => (totals[name] === 0 ? '' : formatNumber(totals[name]))];
+}
+
+/** @param {QueueView | undefined} queue */
 function buildQueueSection(queue) {
   const { key } = getSelectedKey();
   if (key === undefined) return [];
@@ -281,24 +318,33 @@ function buildQueueSection(queue) {
   return [head, status, table];
 }
 
-/** A reservation never hangs, so it can be freed at any time, except while a run in front of it holds the key. */
+/**
+ * A reservation never hangs, so it can be freed at any time, except while a run in front of it holds the key.
+ *
+ * @param {QueueView} queue
+ * @param {CallerView} caller
+ */
 function canFree({ claims, staleMs }, caller) {
   if (staleMs !== undefined) return false;
   return caller.reservation === undefined ? caller.canRelease : caller.isHolder && caller.claim === claims[0].claim;
 }
 
+/** @param {CallerView} caller */
 function formatLease({ isHolder, leaseLeftMs, reservation }) {
   const hasLease = isHolder && reservation === undefined && leaseLeftMs !== null;
   return hasLease ? `free in ${formatDuration(leaseLeftMs)} if its process is dead` : '';
 }
 
+/** @param {ViewModel['keys']} keys */
 function buildKeysSection({ isTruncated, rows }) {
   const text = 'Not all keys are listed. To see any other key, add # and its name to the address.';
   return [buildKeysTable(rows), isTruncated ? createElement('p', { class: 'footnote' }, text) : ''];
 }
 
+/** @param {readonly KeyRow[]} rows */
 function buildKeysTable(rows) {
   if (rows.length === 0) return createEmptyText('No locked key was found.');
+  /** @param {KeyRow} row */
   const buildName = ({ holderCount, isHanging, isShared, key, service, severity }) =>
     createName(
       severity,
@@ -317,6 +363,7 @@ function buildKeysTable(rows) {
   ]);
 }
 
+/** @param {CallerView} caller */
 function buildCaller({ isLeader, operation, process, reservation }) {
   if (reservation !== undefined) {
     const { expiresAt, owner } = reservation;
@@ -326,8 +373,10 @@ function buildCaller({ isLeader, operation, process, reservation }) {
   return [operation === undefined ? 'a caller' : createCode(operation), span('muted', location)];
 }
 
+/** @param {readonly JobRow[]} rows */
 function buildJobsTable(rows) {
   if (rows.length === 0) return createEmptyText('No job was found.');
+  /** @param {JobRow} row */
   const buildName = ({ blockedKey, job, schedule, service, severity }) =>
     createName(
       severity,
@@ -351,6 +400,7 @@ function formatSchedule(schedule) {
   return escapeInvisible(schedule).replace(/^every \d+$/, '$& ms');
 }
 
+/** @param {JobRow} job */
 function buildNextRun({ isOverdue, nextRunAt }) {
   if (nextRunAt === undefined) return '';
   const leftMs = nextRunAt - state.now;
@@ -358,7 +408,11 @@ function buildNextRun({ isOverdue, nextRunAt }) {
   return createTime(nextRunAt, leftMs < 1_000 ? 'now' : `in ${formatAge(leftMs)}`);
 }
 
-/** Builds one cell for each run, oldest first. */
+/**
+ * Builds one cell for each run, oldest first.
+ *
+ * @param {readonly RunView[]} runs
+ */
 function buildStrip(runs) {
   const counts = new Map();
   for (const { count = 1, outcome } of runs) counts.set(outcome, (counts.get(outcome) ?? 0) + count);
@@ -372,6 +426,7 @@ function buildStrip(runs) {
   return createElement('span', { class: 'strip', role: 'img', 'aria-label': label }, ...cells);
 }
 
+/** @param {JobRow} job */
 function buildLatestRun({ error, runs }) {
   if (runs.length === 0) return '';
   const { count = 1, outcome, process, ranMs, tick } = runs.at(-1);
@@ -395,8 +450,10 @@ function buildLatestRun({ error, runs }) {
   );
 }
 
+/** @param {readonly ProcessRow[]} rows */
 function buildProcessesTable(rows) {
   if (rows.length === 0) return createEmptyText('No process has reported recently.');
+  /** @param {ProcessRow} row */
   const buildName = ({ application = '', id, name, namespace, service, state: processState, version }) => {
     const details = [application, namespace, `nestjs-locked ${version}`].filter(Boolean).join(' · ');
     const title = span(
@@ -410,6 +467,7 @@ function buildProcessesTable(rows) {
       span('lines', title, span('detail', escapeInvisible(details))),
     );
   };
+  /** @param {ProcessRow} row */
   const formatEventLoop = ({ pauses, state: processState }) => {
     if (processState !== 'working') return '';
     return pauses.count === 0 ? 'runs' : `stopped for ${formatDuration(pauses.longestMs)}`;
@@ -428,7 +486,10 @@ function formatServiceSuffix(service) {
 
 // Force-releasing a key.
 
-/** @param claim The claim to release. A finding names none, so its button is for the holder that can be released. */
+/**
+ * @param {Pick<KeyRow, 'service' | 'key'>} row
+ * @param {string} [claim] The claim to release. A finding names none, so its button is for the holder that can be released.
+ */
 function createReleaseButton({ key, service }, claim) {
   const attributes = {
     title: escapeInvisible(key),
@@ -478,7 +539,12 @@ async function askToRelease({ claim, key, service }) {
   getElement('free').showModal();
 }
 
-/** Says what becomes of the key if this holder is removed. */
+/**
+ * Says what becomes of the key if this holder is removed.
+ *
+ * @param {QueueView} queue
+ * @param {CallerView} holder
+ */
 function describeRelease({ claims, holderCount, isShared, waiters }, holder) {
   if (claims.some((caller) => caller !== holder && caller.reservation !== undefined)) return 'The key stays reserved';
   if (holderCount > 1) return isShared ? 'The other holders keep the key' : 'Its slot goes to the next caller';
@@ -583,9 +649,20 @@ function createEmptyText(text) {
 }
 
 /**
- * Builds a table with one row for each item. A column is a title, the classes of its cells, and a function that builds
- * the content of a cell. An item with `staleMs` is dimmed, and shows its age. The roles are explicit, because browsers
- * drop them when a narrow screen shows rows as cards.
+ * A column of a table: its title, the classes of its cells, and a function that builds the content of a cell.
+ *
+ * @template Item
+ * @typedef {[string, string, (item: Item) => Node | string]} Column
+ */
+
+/**
+ * Builds a table with one row for each item. An item with `staleMs` is dimmed, and shows its age. The roles are
+ * explicit, because browsers drop them when a narrow screen shows rows as cards.
+ *
+ * @template {Perishable} Item
+ * @param {readonly Item[]} items
+ * @param {(item: Item) => string} getId
+ * @param {Column<Item>[]} columns
  */
 function createTable(items, getId, columns) {
   const titles = columns.map(([title, className]) =>
