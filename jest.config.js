@@ -1,14 +1,13 @@
 // The configuration of "npm test". Those of the other test commands are in the folder test.
 import { defineConfig, GATE_LIMITS } from './test/support/jest/define-config.mjs';
-import { GATE_ONLY_CPU_SPECS, GATE_ONLY_SERVER_SPECS } from './test/support/jest/gate-only-specs.mjs';
 import { findMissing, isCi, PROJECT_REQUIREMENTS } from './tools/requirements.mjs';
 
 const PROJECTS = [
-  { name: 'unit', folder: 'unit', phase: 'cpu', excluded: GATE_ONLY_CPU_SPECS },
-  { name: 'e2e', folder: 'e2e', phase: 'cpu', excluded: GATE_ONLY_CPU_SPECS },
-  { name: 'redis', folder: 'integration/redis', phase: 'real-time', excluded: GATE_ONLY_SERVER_SPECS },
-  { name: 'zookeeper', folder: 'integration/zookeeper', phase: 'real-time', excluded: GATE_ONLY_SERVER_SPECS },
-  { name: 'postgres', folder: 'integration/postgres', phase: 'real-time', excluded: GATE_ONLY_SERVER_SPECS },
+  { name: 'unit', folder: 'unit', phase: 'cpu' },
+  { name: 'e2e', folder: 'e2e', phase: 'cpu' },
+  { name: 'redis', folder: 'backends/redis', phase: 'real-time' },
+  { name: 'zookeeper', folder: 'backends/zookeeper', phase: 'real-time' },
+  { name: 'postgres', folder: 'backends/postgres', phase: 'real-time' },
 ];
 
 /** Returns whether the server of a project is installed. In CI, no project is left out. */

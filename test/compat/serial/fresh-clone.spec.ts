@@ -45,12 +45,12 @@ describe(`a fresh clone with npm ${NPM_12.managerVersion} on Node.js ${NPM_12.no
     it('passes npm test, and names the suites that it has left out', async () => {
       const output = await run('npm test', laptop);
       expect(output).toMatch(ALL_PASSED);
-      expect(output).toContain('test/integration/redis needs Redis');
+      expect(output).toContain('test/backends/redis needs Redis');
     });
   });
 
   it('compiles the ZooKeeper driver in npm test, and passes the specs of that backend', async () => {
-    const output = await run('npm test -- test/integration/zookeeper');
+    const output = await run('npm test -- test/backends/zookeeper');
     expect(output).toContain('setup: compiling the ZooKeeper driver');
     expect(output).toMatch(ALL_PASSED);
   });

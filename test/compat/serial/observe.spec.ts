@@ -8,7 +8,7 @@ import { ROOT } from '../../support/repository/source.js';
 /** The end-to-end suites of the decorator, the interceptor, jobs and leaders. compat/orms runs those of the ORMs. */
 const SUITES = [
   ...['locked', 'observables', 'streams', 'unread-results', 'plain-results', 'event-listeners', 'transactions'],
-  ...['interceptor', 'disconnects', 'serverless', 'error-responses', 'catch-all-filters', 'entry-points/entry-points'],
+  ...['interceptor', 'disconnects', 'serverless', 'error-responses', 'catch-all-filters', 'entry-points'],
   ...['jobs', 'job-keys', 'job-scheduler', 'missed-ticks', 'schedule-options', 'scheduler-registry'],
   ...['leader-election', 'explorer', 'dashboard/routes'],
 ];
@@ -21,7 +21,7 @@ it('the end-to-end suites pass with @nestjs/observe', async () => {
   installation.install({ 'node-24': `npm:node-${process.platform}-${process.arch}@24` });
   const args = [
     ...['--experimental-vm-modules', '--disable-warning=ExperimentalWarning', 'node_modules/jest/bin/jest.js'],
-    ...SUITES.map((name) => `test/e2e/${name}.spec.ts`),
+    ...SUITES.map((name) => `/e2e/${name}.spec.ts`),
     `--setupFilesAfterEnv=${join(import.meta.dirname, 'observe.setup.mjs')}`,
   ];
   const node = join(installation.folder, 'node_modules/node-24/bin/node');

@@ -1,6 +1,6 @@
 import { afterAll, beforeAll } from '@jest/globals';
-import { describeEntryPoints } from '../../e2e/entry-points/describe-entry-points.js';
-import { entriesWithRedis } from '../../e2e/entry-points/entries/with-redis.js';
+import { describeEntryPoints } from '../../support/suites/entry-points/describe-entry-points.js';
+import { entriesWithRedis } from '../../support/suites/entry-points/entries/with-redis.js';
 import { type RedisServer, startRedisServer } from '../../support/servers/redis-server.js';
 
 let redis: RedisServer | undefined;

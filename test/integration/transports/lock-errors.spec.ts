@@ -1,10 +1,10 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { type LockErrorResponse, type LockModuleOptions, LockService } from 'nestjs-locked';
 import { LockNotAcquiredError } from 'nestjs-locked';
-import { entriesWithRedis } from '../../e2e/entry-points/entries/with-redis.js';
-import { entriesWithoutServer } from '../../e2e/entry-points/entries/without-server.js';
-import { Variant } from '../../e2e/entry-points/variant.js';
-import { KEY, Workload } from '../../e2e/entry-points/workload.js';
+import { entriesWithRedis } from '../../support/suites/entry-points/entries/with-redis.js';
+import { entriesWithoutServer } from '../../support/suites/entry-points/entries/without-server.js';
+import { Variant } from '../../support/suites/entry-points/variant.js';
+import { KEY, Workload } from '../../support/suites/entry-points/workload.js';
 import { LogCollector, until } from '../../support/applications/apps.js';
 import { type RedisServer, startRedisServer } from '../../support/servers/redis-server.js';
 

@@ -29,7 +29,7 @@ export const NIGHTLY_LIMITS = { testTimeout: 600_000 };
 
 /**
  * Returns the configuration of one test command. Each project runs the specs in a `folder` of `test` in one `phase`,
- * except for the `excluded` specs and folders. A project can also list its `specs` instead of a folder.
+ * except for the `excluded` folders.
  *
  * @returns {import('jest').Config}
  */
@@ -39,12 +39,12 @@ export function defineConfig({ projects, limits, forbidsWarnings = false }) {
   process.env.TEST_TIMEOUT_MS = String(testTimeout);
   return {
     rootDir: ROOT,
-    projects: projects.map(({ name, folder, specs = [`${folder}/**/*.spec.ts`], phase, excluded = [] }) => ({
+    projects: projects.map(({ name, folder, phase, excluded = [] }) => ({
       displayName: name,
       rootDir: ROOT,
       runner: RUNNERS[phase],
-      testMatch: specs.map((path) => `<rootDir>/test/${path}`),
-      testPathIgnorePatterns: excluded.map((path) => `<rootDir>/test/${path}(/|$)`),
+      testMatch: [`<rootDir>/test/${folder}/**/*.spec.ts`],
+      testPathIgnorePatterns: excluded.map((path) => `<rootDir>/test/${path}/`),
       testEnvironment: '<rootDir>/test/support/jest/environment.mjs',
       testEnvironmentOptions,
       // The tests run as native ES modules, because NestJS 12 is published in no other format.

@@ -9,7 +9,7 @@ export default function reportMissingServers() {
   const lines = [
     '',
     'These suites were left out:',
-    ...leftOut.map(({ project, missing }) => `  test/integration/${project} needs ${missing.join(', ')}`),
+    ...leftOut.map(({ project, missing }) => `  test/backends/${project} needs ${missing.join(', ')}`),
     '',
     ...Array.from(new Set(leftOut.flatMap(({ missing }) => missing)), (name) => describeMissing(name)),
   ];

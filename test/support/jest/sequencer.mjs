@@ -6,8 +6,8 @@ import TestSequencer from '@jest/test-sequencer';
 const LONGEST = [
   'integration/zookeeper/conformance',
   'integration/postgres/conformance',
-  'integration/redis/conformance-claims',
-  'integration/redis/conformance-locks',
+  'backends/redis/conformance-claims',
+  'backends/redis/conformance-locks',
   'package/tarball',
   'integration/dashboard/page',
   'simulation/reservations',

@@ -5,7 +5,7 @@ import { type AbstractHttpAdapter } from '@nestjs/core';
 import { ExpressAdapter } from '@nestjs/platform-express';
 import { FastifyAdapter } from '@nestjs/platform-fastify';
 import { concat, map, Observable, of } from 'rxjs';
-import { closeApp } from '../../../support/applications/apps.js';
+import { closeApp } from '../../../applications/apps.js';
 import { type Variant, type EntryPoint, CallerGuard, UNAUTHORIZED_CALLER } from '../variant.js';
 import { type made, Worker, Workload } from '../workload.js';
 import { compileApp } from './application.js';

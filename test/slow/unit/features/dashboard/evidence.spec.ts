@@ -19,11 +19,11 @@ import type { LockBackend } from 'nestjs-locked/backend';
 import { LockDashboardModule } from 'nestjs-locked/dashboard';
 import { MemoryBackend } from 'nestjs-locked/memory';
 import { fence } from 'nestjs-locked/transactions';
-import { LockDashboardService } from '../../../../lib/features/dashboard/lock-dashboard.service.js';
-import type { CallerView, ViewModel } from '../../../../lib/features/diagnostics/survey/survey.interface.js';
-import { advanceSeconds, freezeTime, LogCollector } from '../../../support/applications/apps.js';
-import { trackPromise } from '../../../support/backends/test-cluster.js';
-import { triggerReporter } from '../diagnostics/trigger-reporter.js';
+import { LockDashboardService } from '../../../../../lib/features/dashboard/lock-dashboard.service.js';
+import type { CallerView, ViewModel } from '../../../../../lib/features/diagnostics/survey/survey.interface.js';
+import { advanceSeconds, freezeTime, LogCollector } from '../../../../support/applications/apps.js';
+import { trackPromise } from '../../../../support/backends/test-cluster.js';
+import { triggerReporter } from '../../../../unit/features/diagnostics/trigger-reporter.js';
 
 const HOUR = 3_600;
 const hang = (): Promise<never> => new Promise(() => undefined);

@@ -1,11 +1,11 @@
 import { describe, expect, it } from '@jest/globals';
-import { type BackendClaim, CasBackend, type CasStore } from '../../../../lib/entries/backend.js';
-import { MemoryStore } from '../../../support/backends/memory.store.js';
-import { trackPromise } from '../../../support/backends/test-cluster.js';
-import { withTimers } from '../../../support/backends/with-timers.js';
-import { countKeys } from '../../../support/conformance/memory.fixture.js';
-import { flushPromises, VirtualClock } from '../../../support/time/virtual-clock.js';
-import { GatedStore } from './gated-store.js';
+import { type BackendClaim, CasBackend, type CasStore } from '../../../../../lib/entries/backend.js';
+import { MemoryStore } from '../../../../support/backends/memory.store.js';
+import { trackPromise } from '../../../../support/backends/test-cluster.js';
+import { withTimers } from '../../../../support/backends/with-timers.js';
+import { countKeys } from '../../../../support/conformance/memory.fixture.js';
+import { flushPromises, VirtualClock } from '../../../../support/time/virtual-clock.js';
+import { GatedStore } from '../../../../unit/backends/cas/gated-store.js';
 
 const DAY_MS = 86_400_000;
 

@@ -1,11 +1,11 @@
 import { expect, it } from '@jest/globals';
-import { RequestScheduler, type RequestPriority } from '../../../../lib/backends/cas/request-scheduler.js';
-import { CasBackend, type CasStore, NotSentError } from '../../../../lib/entries/backend.js';
-import { MemoryStore } from '../../../support/backends/memory.store.js';
-import { LockBackendError, LockConfigError, LockManager } from '../../../../lib/core/index.js';
-import { trackPromise } from '../../../support/backends/test-cluster.js';
-import { createRepeatableRandom } from '../../../support/time/repeatable-random.js';
-import { flushPromises, VirtualClock } from '../../../support/time/virtual-clock.js';
+import { RequestScheduler, type RequestPriority } from '../../../../../lib/backends/cas/request-scheduler.js';
+import { CasBackend, type CasStore, NotSentError } from '../../../../../lib/entries/backend.js';
+import { MemoryStore } from '../../../../support/backends/memory.store.js';
+import { LockBackendError, LockConfigError, LockManager } from '../../../../../lib/core/index.js';
+import { trackPromise } from '../../../../support/backends/test-cluster.js';
+import { createRepeatableRandom } from '../../../../support/time/repeatable-random.js';
+import { flushPromises, VirtualClock } from '../../../../support/time/virtual-clock.js';
 
 const VALUE = Buffer.from('value');
 

@@ -4,12 +4,12 @@ import type { AddressInfo } from 'node:net';
 import { describe, expect, it, jest } from '@jest/globals';
 import { LockBackendError, LockLostError, LockNotAcquiredError, LockService } from 'nestjs-locked';
 import { RedisBackend } from 'nestjs-locked/redis';
-import { AnnouncementsService } from '../../../docs/snippets/failures/announcements.service.js';
-import { OptionalLockService } from '../../../docs/snippets/failures/optional-lock.service.js';
-import { createRootModule } from '../../support/applications/create-root-module.js';
-import { withApplication } from '../../support/repository/documentation.js';
+import { AnnouncementsService } from '../../../../docs/snippets/failures/announcements.service.js';
+import { OptionalLockService } from '../../../../docs/snippets/failures/optional-lock.service.js';
+import { createRootModule } from '../../../support/applications/create-root-module.js';
+import { withApplication } from '../../../support/repository/documentation.js';
 
-// The fencing tokens of the page are tested in test/integration/postgres/fenced-reads.spec.ts.
+// The fencing tokens of the page are tested in test/backends/postgres/fenced-reads.spec.ts.
 describe('docs/failures.md', () => {
   it('aborts a request with the signal of the lock when the lock is lost', async () => {
     const silent = createServer(() => undefined).listen(0, '127.0.0.1');

@@ -8,7 +8,7 @@ import {
   UseGuards,
 } from '@nestjs/common';
 import { Locked, type LockKeysOrResolver, type LockModuleOptions } from 'nestjs-locked';
-import { type LogCollector } from '../../support/applications/apps.js';
+import { type LogCollector } from '../../applications/apps.js';
 import { type Workload } from './workload.js';
 
 /** Scopes of the class that has the method. */

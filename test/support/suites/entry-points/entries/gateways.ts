@@ -7,7 +7,7 @@ import { MessageBody, SubscribeMessage, WebSocketGateway, WsException } from '@n
 import { io } from 'socket.io-client';
 import { WebSocket } from 'ws';
 import { LockErrorFilter } from 'nestjs-locked';
-import { closeApp } from '../../../support/applications/apps.js';
+import { closeApp } from '../../../applications/apps.js';
 import { type Variant, type EntryPoint, CallerGuard, UNAUTHORIZED_CALLER } from '../variant.js';
 import { type made, Worker } from '../workload.js';
 import { compileApp } from './application.js';

@@ -1,6 +1,6 @@
 import { isDeepStrictEqual } from 'node:util';
 import { LockService } from 'nestjs-locked';
-import { getQueueCounts, LogCollector, emptyQueue, until } from '../../support/applications/apps.js';
+import { getQueueCounts, LogCollector, emptyQueue, until } from '../../applications/apps.js';
 import { type Variant, type EntryPoint } from './variant.js';
 import { KEY, type LockSnapshot, Workload } from './workload.js';
 

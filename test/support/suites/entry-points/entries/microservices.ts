@@ -3,7 +3,7 @@ import { Controller, type Type } from '@nestjs/common';
 import { ClientRedis, ClientTCP, EventPattern, MessagePattern } from '@nestjs/microservices';
 import { type MicroserviceOptions, Payload, RpcException, Transport } from '@nestjs/microservices';
 import { lastValueFrom, timeout } from 'rxjs';
-import { until } from '../../../support/applications/apps.js';
+import { until } from '../../../applications/apps.js';
 import {
   type Variant,
   type RunningEntryPoint,

@@ -1,7 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
-import { MAX_EDITED_LINES } from '../../../../lib/backends/cas/create-edit.js';
-import type { LockManager } from '../../../../lib/core/index.js';
-import { type Features, MYSQL, POSTGRES, ROUND_TRIP_MS, World } from './world.js';
+import { MAX_EDITED_LINES } from '../../../../../lib/backends/cas/create-edit.js';
+import type { LockManager } from '../../../../../lib/core/index.js';
+import { type Features, MYSQL, POSTGRES, ROUND_TRIP_MS, World } from '../../../../unit/backends/cas/world.js';
 
 const HOLD_MS = 50;
 

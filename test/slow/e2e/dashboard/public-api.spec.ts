@@ -3,8 +3,8 @@ import { cpSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { expect, it } from '@jest/globals';
-import { CompiledSources } from '../../support/processes/compiled-sources.js';
-import { ROOT } from '../../support/repository/source.js';
+import { CompiledSources } from '../../../support/processes/compiled-sources.js';
+import { ROOT } from '../../../support/repository/source.js';
 
 it('the page is no part of the OpenAPI document of the application, and has none of its rate limits', async () => {
   // The process starts faster without the hooks of typescript.mjs, which see every import of Nest and Swagger.

@@ -1,7 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
-import type { BackendClaim, CasStore } from '../../../../lib/entries/backend.js';
-import type { VirtualClock } from '../../../support/time/virtual-clock.js';
-import { ETCD, type Features, MYSQL, POSTGRES, ROUND_TRIP_MS, World } from './world.js';
+import type { BackendClaim, CasStore } from '../../../../../lib/entries/backend.js';
+import type { VirtualClock } from '../../../../support/time/virtual-clock.js';
+import { ETCD, type Features, MYSQL, POSTGRES, ROUND_TRIP_MS, World } from '../../../../unit/backends/cas/world.js';
 
 const HOLD_MS = 5;
 const enqueue = { enqueue: true };

@@ -1,6 +1,6 @@
 import { Inject } from '@nestjs/common';
 import { type Lock, LockService } from 'nestjs-locked';
-import { CriticalSection } from '../../support/applications/apps.js';
+import { CriticalSection } from '../../applications/apps.js';
 
 export const KEY = 'item:7';
 

@@ -5,9 +5,9 @@ import { ClientTCP, MessagePattern, Transport } from '@nestjs/microservices';
 import { lastValueFrom, timeout } from 'rxjs';
 import { Locked, LockErrorFilter, LockModule, LockService } from 'nestjs-locked';
 import { startHttpApp } from '../../support/applications/apps.js';
-import { describeEntryPoints } from './describe-entry-points.js';
-import { captureOutcome } from './entries/application.js';
-import { entriesWithoutServer } from './entries/without-server.js';
+import { describeEntryPoints } from '../../support/suites/entry-points/describe-entry-points.js';
+import { captureOutcome } from '../../support/suites/entry-points/entries/application.js';
+import { entriesWithoutServer } from '../../support/suites/entry-points/entries/without-server.js';
 
 // The entry points that need Redis are in test/integration/redis/entry-points.spec.ts.
 describeEntryPoints(entriesWithoutServer);

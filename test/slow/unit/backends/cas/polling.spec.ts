@@ -1,7 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
-import type { CasStore } from '../../../../lib/entries/backend.js';
-import { trackPromise } from '../../../support/backends/test-cluster.js';
-import { type Features, MONGODB, MYSQL, World } from './world.js';
+import type { CasStore } from '../../../../../lib/entries/backend.js';
+import { trackPromise } from '../../../../support/backends/test-cluster.js';
+import { type Features, MONGODB, MYSQL, World } from '../../../../unit/backends/cas/world.js';
 
 /** Lets processes ask for a key one after the other. The first one holds it. */
 async function formQueue(world: World, size: number, key = 'k') {
