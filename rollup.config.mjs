@@ -1,5 +1,5 @@
 // The second step of "npm run build": bundles the output of tsc into dist, as ES modules and as CommonJS.
-// Each entry point becomes one file, because Node.js needs time for each file that it loads.
+// An entry point loads only a few files, because Node.js needs time for each file that it loads.
 import { readdirSync, readFileSync, rmSync } from 'node:fs';
 import { basename, posix, relative, resolve, sep } from 'node:path';
 import { transformSync } from '@swc/core';

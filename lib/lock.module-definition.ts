@@ -1,9 +1,9 @@
 import { ConfigurableModuleBuilder, type DynamicModule, type Provider } from '@nestjs/common';
-import { getLockServiceToken } from './lock.service.js';
 import { provideOnce } from './interop/provide-once.util.js';
 import type { LockModuleExtras, LockModuleOptions } from './lock-module-options.interface.js';
 import { DEFAULT_MODULE_NAME, LOCK_MODULE_OPTIONS } from './lock.constants.js';
 import { createLockProviders } from './lock.providers.js';
+import { getLockServiceToken } from './lock.service.js';
 
 /** The generated base class of LockModule, and the parameter types of `forRoot` and `forRootAsync`. */
 export const { ConfigurableModuleClass, OPTIONS_TYPE, ASYNC_OPTIONS_TYPE } =

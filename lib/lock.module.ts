@@ -34,8 +34,8 @@ import { ASYNC_OPTIONS_TYPE, ConfigurableModuleClass, OPTIONS_TYPE } from './loc
 import { EXTRA_RULES } from './lock.providers.js';
 import { LockDrainService } from './shutdown/lock-drain.service.js';
 import { RunningCallsService } from './shutdown/running-calls.service.js';
-import { assertOptionsObject, validateOptions } from './utils/validate-options.js';
 import { validateAsyncOptions } from './utils/validate-async-options.js';
+import { assertOptionsObject, validateOptions } from './utils/validate-options.js';
 
 // #region The features. No other file of the lock imports them.
 /** The providers of the features that have startup hooks. */

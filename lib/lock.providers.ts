@@ -9,6 +9,7 @@ import { provideOnce } from './interop/provide-once.util.js';
 import type { LockModuleExtras, LockModuleOptions } from './lock-module-options.interface.js';
 import { LOCK_MODULE_NAME, LOCK_MODULE_OPTIONS } from './lock.constants.js';
 import { getLockServiceToken, LockService } from './lock.service.js';
+import { assertFactoryOptions } from './utils/validate-async-options.js';
 import {
   BOOLEAN_RULE,
   FUNCTION_RULE,
@@ -16,7 +17,6 @@ import {
   type OptionRules,
   validateOptions,
 } from './utils/validate-options.js';
-import { assertFactoryOptions } from './utils/validate-async-options.js';
 
 /** The rules of the options that Nest needs before it calls an options factory. */
 export const EXTRA_RULES: OptionRules<LockModuleExtras> = { name: MODULE_NAME_RULE, isGlobal: BOOLEAN_RULE };

@@ -3,7 +3,7 @@ import { LockConfigError } from '../errors/lock-config.error.js';
 import { LockNotAcquiredError } from '../errors/lock-not-acquired.error.js';
 import { quote } from '../errors/messages.js';
 import { type ClockDependencies, systemClock, systemRandom } from '../utils/clock.js';
-import { INSPECT } from '../utils/logging.js';
+import { INSPECT } from '../utils/hide-from-loggers.js';
 import { TransientMap } from '../utils/transient-map.js';
 import {
   assertOptionsObject,

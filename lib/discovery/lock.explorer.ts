@@ -1,6 +1,5 @@
 import { Logger, type OnModuleDestroy, type OnModuleInit } from '@nestjs/common';
 import type { DiscoveryService, ModulesContainer } from '@nestjs/core';
-import { getLockModules } from './get-lock-modules.util.js';
 import { getEagerModules, getStaticInstances, isTransient } from '../interop/nest-core.adapter.js';
 import { getDecoratedMethods, getInstanceWrappers } from '../interop/providers.util.js';
 import { type Method, unwrapMethod, walkPrototypeChain } from '../interop/wrap-method.util.js';
@@ -9,6 +8,7 @@ import { type DecoratorUsage, getLockDeclarations, type LockDeclaration } from '
 import type { LockService } from '../lock.service.js';
 import { detachEventHandlers } from './detach-event-handlers.js';
 import type { DiscoveredClass } from './discovered-class.interface.js';
+import { getLockModules } from './get-lock-modules.util.js';
 import { validateLocks } from './validate-locks.js';
 
 /** The key that is inspected at startup to check whether a backend responds. No caller locks it. */

@@ -1,7 +1,6 @@
 import { Logger } from '@nestjs/common';
 import type { ModulesContainer } from '@nestjs/core';
 import { LockConfigError } from '../errors/lock-config.error.js';
-import { getLockModules, type ImportedLockModule } from './get-lock-modules.util.js';
 import { isQueueListener } from '../interop/bull.adapter.js';
 import { GATEWAY_HOOKS, isGateway } from '../interop/websockets.adapter.js';
 import { findMethod } from '../interop/wrap-method.util.js';
@@ -15,6 +14,7 @@ import { type DecoratorUsage, getLockDeclarations } from '../invocation/lock-dec
 import { isSameProvider } from '../utils/provider-map.js';
 import type { DiscoveredClass } from './discovered-class.interface.js';
 import { findUnusedInterceptors } from './find-unused-interceptors.js';
+import { getLockModules, type ImportedLockModule } from './get-lock-modules.util.js';
 import { validateHandlers } from './validate-handlers.js';
 
 const logger = new Logger('LockModule');

@@ -23,7 +23,7 @@ export const LOSS_DESCRIPTIONS = {
   // This reason occurs only in `assertHeld`, and when a stream is read after its lock was released.
   released: 'it was already released.',
 };
-/** The reason why a lock was lost. */
+/** The reason why a lock was lost. A minor version can add a reason. */
 export type LossReason = keyof typeof LOSS_DESCRIPTIONS;
 
 /** The measurements that the process took when it noticed the loss of a lock. */

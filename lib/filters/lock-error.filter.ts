@@ -11,12 +11,12 @@ import {
 } from '@nestjs/common';
 import { ApplicationConfig, BaseExceptionFilter, ModulesContainer } from '@nestjs/core';
 import { isObservable, type Observable, of, throwError } from 'rxjs';
+import { getLockModules } from '../discovery/get-lock-modules.util.js';
+import { isLockError } from '../errors/is-lock-error.js';
 import { LockConfigError } from '../errors/lock-config.error.js';
 import type { LockErrorResponse } from '../errors/lock-error-response.interface.js';
 import type { LockNotAcquiredError } from '../errors/lock-not-acquired.error.js';
-import { isLockError } from '../errors/is-lock-error.js';
 import { type LockError, type LockErrorCode, wasThrownByBody } from '../errors/lock.error.js';
-import { getLockModules } from '../discovery/get-lock-modules.util.js';
 import { findGrpcCall, type GrpcCall } from '../interop/microservices.adapter.js';
 import { getCaughtTypes, getGlobalFilters, matchesError } from '../interop/nest-core.adapter.js';
 

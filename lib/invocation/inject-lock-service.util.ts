@@ -2,8 +2,8 @@ import 'reflect-metadata';
 import { Inject, Optional } from '@nestjs/common';
 import type { LockManager } from '../core/lock-manager.js';
 import { LockConfigError } from '../errors/lock-config.error.js';
-import { getLockServiceToken } from '../lock.service.js';
 import { DEFAULT_MODULE_NAME } from '../lock.constants.js';
+import { getLockServiceToken } from '../lock.service.js';
 import { MockSubstitute } from './mock-substitute.js';
 
 /** An instance with the lock services that Nest has injected into it. */

@@ -1,8 +1,8 @@
 import type { RunOptions } from '../core/api/lock-options.interface.js';
 import type { Lock } from '../core/api/lock.interface.js';
 import type { LockManager } from '../core/lock-manager.js';
-import type { LockNotAcquiredError } from '../errors/lock-not-acquired.error.js';
 import { isLockError } from '../errors/is-lock-error.js';
+import type { LockNotAcquiredError } from '../errors/lock-not-acquired.error.js';
 import type { OnBusy } from './locked-options.interface.js';
 
 /** One call that runs under a lock. It is a call of a `@Locked` method, a handler with a LockInterceptor, or a job. */

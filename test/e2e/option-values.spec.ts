@@ -28,10 +28,10 @@ import { TestingBackend } from 'nestjs-locked/testing';
 import { fence, type MongoFenceOptions, type SqlFenceOptions } from 'nestjs-locked/transactions';
 import { ZooKeeperBackend, type ZooKeeperBackendOptions } from 'nestjs-locked/zookeeper';
 import type { ForeignOptions } from '../../lib/core/api/lock-options.interface.js';
-import { NestLocksStore } from '../../lib/entries/nestjs-locks.js';
-import { observeLocks } from '../../lib/features/integrations/opentelemetry/observe-locks.js';
-import { LockHealthIndicator } from '../../lib/entries/terminus.js';
 import { describeBackendConformance } from '../../lib/entries/conformance.js';
+import { NestLocksStore } from '../../lib/entries/nestjs-locks.js';
+import { LockHealthIndicator } from '../../lib/entries/terminus.js';
+import { observeLocks } from '../../lib/features/integrations/opentelemetry/observe-locks.js';
 
 const SECRET = 'swordfish';
 const SECRET_URL = `amqp://user:${SECRET}@host/shop`;

@@ -1,7 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
-import { RedisBackend, type RedisBackendOptions } from '../../lib/entries/redis.js';
 import { assertNodeApiSupported } from '../../lib/backends/sqlite/sqlite.driver.js';
 import { LockConfigError } from '../../lib/core/index.js';
+import { RedisBackend, type RedisBackendOptions } from '../../lib/entries/redis.js';
 import { getMetricsApi } from '../../lib/features/integrations/opentelemetry/get-metrics-api.js';
 
 // These tests use objects with the shape of an old version. test/compat/packages/peer-versions.spec.ts installs real ones.

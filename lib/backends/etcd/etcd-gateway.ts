@@ -3,7 +3,7 @@ import { Agent as HttpsAgent, request as httpsRequest } from 'node:https';
 import { createBackendClosedError } from '../../errors/lock-config.error.js';
 import { NotSentError, toNotSentError } from '../../errors/not-sent.error.js';
 import { type Clock, systemClock } from '../../utils/clock.js';
-import { hideFromLoggers } from '../../utils/logging.js';
+import { hideFromLoggers } from '../../utils/hide-from-loggers.js';
 import { ResponseTimeouts } from '../../utils/response-timeouts.js';
 import { type Timer, TimerHeap } from '../../utils/timer-heap.js';
 import {

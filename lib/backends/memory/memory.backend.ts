@@ -14,7 +14,7 @@ import type { RecordStore } from '../../core/contract/record-store.interface.js'
 import { SharingSet } from '../../core/contract/sharing-set.js';
 import { LockLostError } from '../../errors/lock-lost.error.js';
 import { type Clock, systemClock } from '../../utils/clock.js';
-import { INSPECT } from '../../utils/logging.js';
+import { INSPECT } from '../../utils/hide-from-loggers.js';
 import { CLOCK_RULE, type OptionRules, validateOptions } from '../../utils/validate-options.js';
 import { ExpiringKeys } from './expiring-keys.js';
 import { MemoryRecords } from './memory-records.js';

@@ -1,8 +1,8 @@
 import type { Db, Document, MongoClient } from 'mongodb';
-import { createBackendClosedError } from '../../errors/lock-config.error.js';
 import { isLockError } from '../../errors/is-lock-error.js';
+import { createBackendClosedError } from '../../errors/lock-config.error.js';
 import { toNotSentError } from '../../errors/not-sent.error.js';
-import { hideFromLoggers } from '../../utils/logging.js';
+import { hideFromLoggers } from '../../utils/hide-from-loggers.js';
 import { ResponseTimeouts } from '../../utils/response-timeouts.js';
 import { WaitGroup } from '../../utils/wait-group.js';
 import { waitWithTimeout } from '../../utils/wait-with-timeout.js';

@@ -8,7 +8,7 @@ import type {
 } from '../../core/contract/lock-backend.interface.js';
 import type { RecordStore } from '../../core/contract/record-store.interface.js';
 import { type ClockDependencies, systemClock, systemRandom } from '../../utils/clock.js';
-import { INSPECT } from '../../utils/logging.js';
+import { INSPECT } from '../../utils/hide-from-loggers.js';
 import { ResponseTimeouts } from '../../utils/response-timeouts.js';
 import { CLUSTER_BUCKET_COUNT, getClusterBucketIndex } from './cluster-buckets.js';
 import { createIoredisDriver, loadIoredis } from './drivers/ioredis.driver.js';

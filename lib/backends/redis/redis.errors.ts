@@ -1,6 +1,6 @@
+import { isLockError } from '../../errors/is-lock-error.js';
 import { LockBackendError } from '../../errors/lock-backend.error.js';
 import { LockConfigError } from '../../errors/lock-config.error.js';
-import { isLockError } from '../../errors/is-lock-error.js';
 
 /** Matches the replies of servers and proxies that do not have a command. */
 const UNSUPPORTED_COMMAND =

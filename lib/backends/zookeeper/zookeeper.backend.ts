@@ -6,7 +6,7 @@ import type {
 } from '../../core/contract/lock-backend.interface.js';
 import { countHolders } from '../../core/contract/lock-mode.js';
 import type { RecordStore } from '../../core/contract/record-store.interface.js';
-import { INSPECT } from '../../utils/logging.js';
+import { INSPECT } from '../../utils/hide-from-loggers.js';
 import { ResponseTimeouts } from '../../utils/response-timeouts.js';
 import { decodeNodeName, encodeNodeName, parseClaimData, parseQueue } from './node-names.js';
 import { QueueReaper } from './queue-reaper.js';

@@ -2,7 +2,10 @@ import type { LossDetails, LossReason } from '../../errors/lock-lost.error.js';
 import type { LockError } from '../../errors/lock.error.js';
 import type { ProcessInfo } from './process-info.js';
 
-/** An event of a lock or a job, with the lock service that emitted it. `type` determines the other fields. */
+/**
+ * An event of a lock or a job, with the lock service that emitted it. `type` determines the other fields. A minor
+ * version can add a type, so ignore those that you do not know.
+ */
 export type LockEvent = EventOrigin & LockEventPayload;
 
 /** Identifies the lock service that emitted an event. */

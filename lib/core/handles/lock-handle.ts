@@ -4,7 +4,7 @@ import { LockLostError, LOSS_DESCRIPTIONS, type LossReason } from '../../errors/
 import { LockNotAcquiredError } from '../../errors/lock-not-acquired.error.js';
 import { type LockError, markThrownByBody } from '../../errors/lock.error.js';
 import { allowManyListeners } from '../../utils/abort.js';
-import { INSPECT } from '../../utils/logging.js';
+import { INSPECT } from '../../utils/hide-from-loggers.js';
 import { Semaphore } from '../../utils/semaphore.js';
 import type { Timer } from '../../utils/timer-heap.js';
 import { INTERNALS, type LockInternals } from '../api/internals.js';

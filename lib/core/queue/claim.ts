@@ -20,8 +20,8 @@
  * backend accepts late renewals, the claim is renewed for as long as a body runs under it.
  * `onLossHandled` follows each `onLost`, after the withdrawal has started if there is one.
  */
-import type { LossReason } from '../../errors/lock-lost.error.js';
 import { isLockError } from '../../errors/is-lock-error.js';
+import type { LossReason } from '../../errors/lock-lost.error.js';
 import { NotSentError } from '../../errors/not-sent.error.js';
 import { getRetryDelayMs } from '../../utils/backoff.js';
 import { type Instant, NEVER, readClocks } from '../../utils/clock.js';

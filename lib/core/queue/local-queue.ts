@@ -1,8 +1,8 @@
 import { BackendTimeoutError } from '../../errors/backend-timeout.error.js';
+import { isLockError } from '../../errors/is-lock-error.js';
 import { wrapBackendError } from '../../errors/lock-backend.error.js';
 import { isForcedRelease, type LossReason } from '../../errors/lock-lost.error.js';
 import { LockNotAcquiredError } from '../../errors/lock-not-acquired.error.js';
-import { isLockError } from '../../errors/is-lock-error.js';
 import type { LockError } from '../../errors/lock.error.js';
 import type { Timer } from '../../utils/timer-heap.js';
 import type { TransientMap } from '../../utils/transient-map.js';

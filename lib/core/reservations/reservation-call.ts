@@ -1,7 +1,7 @@
 import { BackendTimeoutError } from '../../errors/backend-timeout.error.js';
+import { isLockError } from '../../errors/is-lock-error.js';
 import { LockBackendError, wrapBackendError } from '../../errors/lock-backend.error.js';
 import { LockConfigError } from '../../errors/lock-config.error.js';
-import { isLockError } from '../../errors/is-lock-error.js';
 import { NotSentError } from '../../errors/not-sent.error.js';
 import { onAbort } from '../../utils/abort.js';
 import { getRetryDelayMs } from '../../utils/backoff.js';

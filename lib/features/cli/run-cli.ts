@@ -1,8 +1,8 @@
 import { createInterface } from 'node:readline';
 import { LockManager } from '../../core/lock-manager.js';
+import { isLockError } from '../../errors/is-lock-error.js';
 import { LockBackendError } from '../../errors/lock-backend.error.js';
 import { LockConfigError } from '../../errors/lock-config.error.js';
-import { isLockError } from '../../errors/is-lock-error.js';
 import { systemClock } from '../../utils/clock.js';
 import { waitWithTimeout } from '../../utils/wait-with-timeout.js';
 import { ExitCode } from './exit-code.js';

@@ -1,8 +1,8 @@
 import type { OutgoingHttpHeaders, ServerResponse } from 'node:http';
 import { Get, Inject, Logger, type OnModuleInit, Param, Post, Req, Res, SetMetadata } from '@nestjs/common';
 import { ModuleRef } from '@nestjs/core';
-import { LockConfigError } from '../../errors/lock-config.error.js';
 import { isLockError } from '../../errors/is-lock-error.js';
+import { LockConfigError } from '../../errors/lock-config.error.js';
 import { stringifyForLog } from '../../errors/messages.js';
 import type { LockScanner } from '../diagnostics/survey/lock-scanner.js';
 import { ASSETS } from './assets.js';

@@ -7,8 +7,8 @@ import {
   VERSION_NEUTRAL,
 } from '@nestjs/common';
 import { ModuleRef } from '@nestjs/core';
-import { assertOptionsObject, validateOptions } from '../../utils/validate-options.js';
 import { validateAsyncOptions } from '../../utils/validate-async-options.js';
+import { assertOptionsObject, validateOptions } from '../../utils/validate-options.js';
 import { ACCESS_CONFIG, AccessGuard, createAccessConfig } from './guards/access.guard.js';
 import { HANDLER_NAMES, LockDashboardController } from './lock-dashboard.controller.js';
 import { EXTRA_RULES, type LockDashboardExtras, type LockDashboardOptions } from './lock-dashboard.options.js';

@@ -1,5 +1,6 @@
 import type { CanActivate, ModuleMetadata, Type } from '@nestjs/common';
 import { LockConfigError } from '../../errors/lock-config.error.js';
+import { assertFactoryOptions } from '../../utils/validate-async-options.js';
 import {
   ARRAY_RULE,
   BOOLEAN_RULE,
@@ -8,7 +9,6 @@ import {
   type OptionRules,
   validateOptions,
 } from '../../utils/validate-options.js';
-import { assertFactoryOptions } from '../../utils/validate-async-options.js';
 
 /** Options of `LockDashboardModule.forRoot` and of the factory of `forRootAsync`. */
 export interface LockDashboardOptions {

@@ -1,8 +1,8 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { MongoClient } from 'mongodb';
+import { type Lock, LockManager } from '../../../lib/core/index.js';
 import { type BackendClaim, type LockBackend } from '../../../lib/entries/backend.js';
 import { MongoBackend } from '../../../lib/entries/mongodb.js';
-import { type Lock, LockManager } from '../../../lib/core/index.js';
 import { closeAfterTest } from '../../support/backends/store-setup.js';
 import {
   isWritablePrimary,

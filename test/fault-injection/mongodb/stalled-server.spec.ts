@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
-import { MongoBackend } from '../../../lib/entries/mongodb.js';
 import { LockManager } from '../../../lib/core/index.js';
+import { MongoBackend } from '../../../lib/entries/mongodb.js';
 import { afterTest, closeAfterTest, stallConnections, startProxy } from '../../support/backends/store-setup.js';
 import { type TcpProxy } from '../../support/proxies/tcp-proxy.js';
 import { getMongoDbUrl, type MongoDbServer, startMongoDb } from '../../support/servers/mongodb-server.js';

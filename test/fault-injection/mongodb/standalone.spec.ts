@@ -1,8 +1,8 @@
 import { expect, it } from '@jest/globals';
 import { type Document, MongoClient } from 'mongodb';
-import { CasBackend } from '../../../lib/entries/backend.js';
 import { MongoStore } from '../../../lib/backends/mongodb/mongo.store.js';
 import { LockManager } from '../../../lib/core/index.js';
+import { CasBackend } from '../../../lib/entries/backend.js';
 import { createWrite } from '../../../lib/testing/conformance/store/store-calls.js';
 import { A, afterTest, B, closeAfterTest, getWrittenVersion } from '../../support/backends/store-setup.js';
 import {

@@ -1,7 +1,7 @@
 // Fencing tokens are derived from versions, which must rise although the server deletes the documents of free keys.
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
-import type { Version } from '../../../lib/entries/backend.js';
 import { MongoStore } from '../../../lib/backends/mongodb/mongo.store.js';
+import type { Version } from '../../../lib/entries/backend.js';
 import { createWrite, getVersion, writeAll } from '../../../lib/testing/conformance/store/store-calls.js';
 import { A, B, closeAfterTest, createTableName } from '../../support/backends/store-setup.js';
 import { TcpProxy } from '../../support/proxies/tcp-proxy.js';

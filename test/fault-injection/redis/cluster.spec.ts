@@ -2,8 +2,8 @@ import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/glob
 import { Cluster } from 'ioredis';
 import { createCluster } from 'redis';
 import { getClusterBucketIndex } from '../../../lib/backends/redis/cluster-buckets.js';
-import { type RedisConnectionOptions } from '../../../lib/entries/redis.js';
 import { type LockManager } from '../../../lib/core/index.js';
+import { type RedisConnectionOptions } from '../../../lib/entries/redis.js';
 import { TestRedis, untilWaiting } from '../../support/backends/test-redis.js';
 import { matchCalls, startRedisProxy } from '../../support/proxies/redis-proxy.js';
 import { type RedisCluster, startRedisCluster } from '../../support/servers/redis-cluster.js';

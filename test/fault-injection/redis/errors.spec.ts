@@ -4,8 +4,8 @@ import { inspect } from 'node:util';
 import { afterAll, beforeAll, describe, expect, jest, test } from '@jest/globals';
 import { Cluster, Redis } from 'ioredis';
 import { createClientPool } from 'redis';
-import { RedisBackend, type RedisBackendOptions } from '../../../lib/entries/redis.js';
 import { classifyError } from '../../../lib/backends/redis/redis.errors.js';
+import { RedisBackend, type RedisBackendOptions } from '../../../lib/entries/redis.js';
 import { LockBackendError, LockConfigError, LockManager } from '../../../lib/index.js';
 import {
   startClusterNode,

@@ -1,8 +1,8 @@
 import { describe, expect } from '@jest/globals';
 import { Cluster } from 'ioredis';
 import { createClient, createCluster, createSentinel } from 'redis';
-import { type RedisConnectionOptions } from '../../../lib/entries/redis.js';
 import { LockBackendError, LockConfigError, type LockManager } from '../../../lib/core/index.js';
+import { type RedisConnectionOptions } from '../../../lib/entries/redis.js';
 import { trackPromise } from '../../support/backends/test-cluster.js';
 import { it, startStandby, type TestRedis, untilWaiting } from '../../support/backends/test-redis.js';
 import { startRedisCluster } from '../../support/servers/redis-cluster.js';

@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { describe, expect, it } from '@jest/globals';
-import { ZooKeeperBackend } from '../../../lib/entries/zookeeper.js';
 import { type LockManager } from '../../../lib/core/index.js';
+import { ZooKeeperBackend } from '../../../lib/entries/zookeeper.js';
 import { openManager } from '../../support/backends/test-zookeeper.js';
 import { startZooKeeperEnsemble } from '../../support/servers/zookeeper-ensemble.js';
 import { until } from '../../support/time/until.js';

@@ -1,9 +1,9 @@
 import { describe, expect, it } from '@jest/globals';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { inspect } from 'node:util';
-import { ZooKeeperBackend } from '../../../lib/entries/zookeeper.js';
 import { type DriverHandle, createDriverHandle } from '../../../lib/backends/zookeeper/zookeeper.driver.js';
 import { LockConfigError, LockManager } from '../../../lib/core/index.js';
+import { ZooKeeperBackend } from '../../../lib/entries/zookeeper.js';
 import { TestZooKeeper, untilRenewedOrLost } from '../../support/backends/test-zookeeper.js';
 import { readOperation, startZooKeeperProxy } from '../../support/proxies/zookeeper-proxy.js';
 import { until } from '../../support/time/until.js';

@@ -6,9 +6,9 @@ import type { Server } from 'node:http';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
+import { LockDashboardModule } from '../../../lib/entries/dashboard.js';
 import { PostgresBackend } from '../../../lib/entries/postgres.js';
 import { RedisBackend } from '../../../lib/entries/redis.js';
-import { LockDashboardModule } from '../../../lib/entries/dashboard.js';
 import {
   type AcquireOptions,
   JobScheduler,

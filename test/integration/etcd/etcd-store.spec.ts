@@ -8,10 +8,10 @@ import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { EtcdGateway, type EtcdSettings } from '../../../lib/backends/etcd/etcd-gateway.js';
 import { EtcdLeases } from '../../../lib/backends/etcd/etcd-leases.js';
 import { EtcdStore } from '../../../lib/backends/etcd/etcd.store.js';
-import type { EtcdBackendOptions } from '../../../lib/entries/etcd.js';
-import { type BackendClaim, CasBackend, type CasWrite } from '../../../lib/entries/backend.js';
 import { isLockError, LockConfigError, LockManager } from '../../../lib/core/index.js';
+import { type BackendClaim, CasBackend, type CasWrite } from '../../../lib/entries/backend.js';
 import { describeStoreConformance } from '../../../lib/entries/conformance.js';
+import type { EtcdBackendOptions } from '../../../lib/entries/etcd.js';
 import { type Clock, systemClock } from '../../../lib/utils/clock.js';
 import {
   A,

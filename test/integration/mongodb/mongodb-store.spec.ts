@@ -1,10 +1,10 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { type Collection, type Db, MongoClient, type MongoClientOptions } from 'mongodb';
 import mongoose from 'mongoose';
-import type { Version } from '../../../lib/entries/backend.js';
-import type { MongoBackendOptions } from '../../../lib/entries/mongodb.js';
 import { MongoStore } from '../../../lib/backends/mongodb/mongo.store.js';
+import type { Version } from '../../../lib/entries/backend.js';
 import { describeStoreConformance } from '../../../lib/entries/conformance.js';
+import type { MongoBackendOptions } from '../../../lib/entries/mongodb.js';
 import { createWrite, getVersion, writeAll } from '../../../lib/testing/conformance/store/store-calls.js';
 import {
   A,

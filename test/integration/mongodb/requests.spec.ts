@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { MongoClient } from 'mongodb';
-import { MongoBackend } from '../../../lib/entries/mongodb.js';
 import { LockManager } from '../../../lib/core/index.js';
+import { MongoBackend } from '../../../lib/entries/mongodb.js';
 import { closeAfterTest, createTableName } from '../../support/backends/store-setup.js';
 import { type MongoDbEndpoint, type MongoDbServer, startMongoDb } from '../../support/servers/mongodb-server.js';
 import { startShardedCluster } from '../../support/servers/mongodb-sharded-cluster.js';

@@ -2,13 +2,13 @@ import { randomUUID } from 'node:crypto';
 import { connect, type LookupFunction, Socket } from 'node:net';
 import { afterAll, beforeAll, describe, expect, it, jest } from '@jest/globals';
 import { type Connection, createConnection, type RowDataPacket } from 'mysql2/promise';
-import { CasBackend } from '../../../lib/entries/backend.js';
-import { type MysqlBackendOptions, type MysqlConnectionOptions, mysqlTableSql } from '../../../lib/entries/mysql.js';
 import { MysqlPool } from '../../../lib/backends/mysql/mysql-pool.js';
 import { MysqlStore } from '../../../lib/backends/mysql/mysql.store.js';
 import { LockBackendError, LockConfigError, LockManager } from '../../../lib/core/index.js';
-import { NotSentError } from '../../../lib/errors/not-sent.error.js';
+import { CasBackend } from '../../../lib/entries/backend.js';
 import { describeStoreConformance } from '../../../lib/entries/conformance.js';
+import { type MysqlBackendOptions, type MysqlConnectionOptions, mysqlTableSql } from '../../../lib/entries/mysql.js';
+import { NotSentError } from '../../../lib/errors/not-sent.error.js';
 import { createWrite, getVersion, writeAll } from '../../../lib/testing/conformance/store/store-calls.js';
 import {
   A,

@@ -2,10 +2,10 @@ import { once } from 'node:events';
 import { type AddressInfo, createServer, Socket } from 'node:net';
 import { beforeAll, describe, expect, it, jest } from '@jest/globals';
 import type pg from 'pg';
-import type { PostgresBackendOptions } from '../../../lib/entries/postgres.js';
 import { PostgresPool } from '../../../lib/backends/postgres/postgres-pool.js';
 import { PostgresStore } from '../../../lib/backends/postgres/postgres.store.js';
 import { isLockError, LockConfigError } from '../../../lib/core/index.js';
+import type { PostgresBackendOptions } from '../../../lib/entries/postgres.js';
 import {
   countBlocked,
   createOptions,

@@ -1,9 +1,9 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { beforeAll, describe, expect, it } from '@jest/globals';
-import { postgresTableSql } from '../../../lib/entries/postgres.js';
 import { buildSchemaLockSql, resolveObjectNames } from '../../../lib/backends/postgres/postgres.schema.js';
 import type { PostgresStore } from '../../../lib/backends/postgres/postgres.store.js';
+import { postgresTableSql } from '../../../lib/entries/postgres.js';
 import { createWrite, getVersion, writeAll } from '../../../lib/testing/conformance/store/store-calls.js';
 import {
   createOptions,

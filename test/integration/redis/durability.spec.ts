@@ -1,8 +1,8 @@
 import { PassThrough } from 'node:stream';
 import { describe, expect, jest, test } from '@jest/globals';
 import { NestFactory } from '@nestjs/core';
-import { RedisBackend } from '../../../lib/entries/redis.js';
 import { getServerNotes, getServerWarnings } from '../../../lib/backends/redis/server-warnings.js';
+import { RedisBackend } from '../../../lib/entries/redis.js';
 import { type CheckOutput } from '../../../lib/features/cli/json-output.interface.js';
 import { type OpenBackendOptions } from '../../../lib/features/cli/open-backend.js';
 import { runCli } from '../../../lib/features/cli/run-cli.js';

@@ -1,7 +1,7 @@
 import { afterAll, beforeAll } from '@jest/globals';
+import { type RedisServer, startRedisServer } from '../../support/servers/redis-server.js';
 import { describeEntryPoints } from '../../support/suites/entry-points/describe-entry-points.js';
 import { entriesWithRedis } from '../../support/suites/entry-points/entries/with-redis.js';
-import { type RedisServer, startRedisServer } from '../../support/servers/redis-server.js';
 
 let redis: RedisServer | undefined;
 

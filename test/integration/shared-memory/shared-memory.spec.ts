@@ -1,8 +1,8 @@
 import { describe, expect, it } from '@jest/globals';
-import { type BackendClaim, CasBackend } from '../../../lib/entries/backend.js';
-import { SharedMemoryBackend } from '../../../lib/entries/shared-memory.js';
 import { SharedMemoryStore } from '../../../lib/backends/shared-memory/shared-memory.store.js';
 import { LockConfigError, LockManager } from '../../../lib/core/index.js';
+import { type BackendClaim, CasBackend } from '../../../lib/entries/backend.js';
+import { SharedMemoryBackend } from '../../../lib/entries/shared-memory.js';
 
 describe('a series of lock operations', () => {
   it('lets timers run, so that other locks are renewed', async () => {

@@ -1,7 +1,7 @@
 import { readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { SqliteBackend } from '../../../lib/entries/sqlite.js';
 import { LockManager } from '../../../lib/core/index.js';
+import { SqliteBackend } from '../../../lib/entries/sqlite.js';
 
 /** Adds 1 to the number in a file, as often as told, each time under a lock. Reports each addition. */
 export interface CounterOptions {

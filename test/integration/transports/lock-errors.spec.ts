@@ -1,12 +1,12 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { type LockErrorResponse, type LockModuleOptions, LockService } from 'nestjs-locked';
 import { LockNotAcquiredError } from 'nestjs-locked';
+import { LogCollector, until } from '../../support/applications/apps.js';
+import { type RedisServer, startRedisServer } from '../../support/servers/redis-server.js';
 import { entriesWithRedis } from '../../support/suites/entry-points/entries/with-redis.js';
 import { entriesWithoutServer } from '../../support/suites/entry-points/entries/without-server.js';
 import { Variant } from '../../support/suites/entry-points/variant.js';
 import { KEY, Workload } from '../../support/suites/entry-points/workload.js';
-import { LogCollector, until } from '../../support/applications/apps.js';
-import { type RedisServer, startRedisServer } from '../../support/servers/redis-server.js';
 
 const entries = { ...entriesWithoutServer, ...entriesWithRedis };
 type EntryPointName = keyof typeof entries;

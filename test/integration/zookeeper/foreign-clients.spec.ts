@@ -1,8 +1,8 @@
 import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { ZooKeeperBackend } from '../../../lib/entries/zookeeper.js';
 import type { LockHandle } from '../../../lib/core/handles/lock-handle.js';
 import { LockConfigError } from '../../../lib/core/index.js';
+import { ZooKeeperBackend } from '../../../lib/entries/zookeeper.js';
 import { RawZooKeeperClient } from '../../support/backends/raw-zookeeper-client.js';
 import { TestZooKeeper } from '../../support/backends/test-zookeeper.js';
 import { TcpProxy } from '../../support/proxies/tcp-proxy.js';

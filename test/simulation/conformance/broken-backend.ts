@@ -1,4 +1,3 @@
-import { MemoryBackend } from '../../../lib/entries/memory.js';
 import {
   type BackendClaim,
   type ClaimRequest,
@@ -6,6 +5,7 @@ import {
   type LockBackend,
   type QueueEntry,
 } from '../../../lib/core/contract/lock-backend.interface.js';
+import { MemoryBackend } from '../../../lib/entries/memory.js';
 import type { FullFixture } from '../../support/conformance/full-fixture.interface.js';
 import { countKeys } from '../../support/conformance/memory.fixture.js';
 import { IdleClock } from '../../support/time/idle-clock.js';

@@ -1,5 +1,5 @@
-import { RedisBackend } from '../../../lib/entries/redis.js';
 import { loadScript } from '../../../lib/backends/redis/scripts/calls.lua.js';
+import { RedisBackend } from '../../../lib/entries/redis.js';
 import { describeFullConformance } from '../../support/conformance/describe-full-conformance.js';
 import { WITHOUT_LOAD } from '../../support/suites/selections.js';
 import { IdleClock } from '../../support/time/idle-clock.js';

@@ -1,7 +1,7 @@
 import type { CronTime } from 'cron';
+import { LockConfigError, type LockEvent, LockManager } from '../../../lib/core/index.js';
 import { type MaybePromise, type LockBackend } from '../../../lib/entries/backend.js';
 import { MemoryBackend } from '../../../lib/entries/memory.js';
-import { LockConfigError, type LockEvent, LockManager } from '../../../lib/core/index.js';
 import type { JobTiming } from '../../../lib/features/jobs/engine/job-definition.interface.js';
 import { getCurrentRun, Job } from '../../../lib/features/jobs/engine/job.js';
 import { createCronSchedule } from '../../../lib/features/jobs/interop/cron.adapter.js';

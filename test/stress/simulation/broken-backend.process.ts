@@ -1,6 +1,6 @@
 // A child process of the conformance suite whose backend has the mistake that its argument names.
-import { MemoryBackend } from '../../../lib/entries/memory.js';
 import type { LockBackend } from '../../../lib/core/contract/lock-backend.interface.js';
+import { MemoryBackend } from '../../../lib/entries/memory.js';
 import { runConformanceProcess } from '../../support/conformance/run-conformance-process.js';
 
 const store = new MemoryBackend();

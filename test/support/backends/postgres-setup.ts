@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, jest } from '@jest/globals';
 import type pg from 'pg';
-import type { PostgresBackendOptions } from '../../../lib/entries/postgres.js';
 import { PostgresStore } from '../../../lib/backends/postgres/postgres.store.js';
+import type { PostgresBackendOptions } from '../../../lib/entries/postgres.js';
 import { type PostgresServer, startPostgres } from '../servers/postgres-server.js';
 import { COMMAND_TIMEOUT_MS } from '../time/fake-timeouts.js';
 import { until } from '../time/until.js';

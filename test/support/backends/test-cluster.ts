@@ -1,4 +1,3 @@
-import { MemoryBackend } from '../../../lib/entries/memory.js';
 import type {
   MaybePromise,
   BackendClaim,
@@ -9,6 +8,7 @@ import type {
   ReservationResponse,
 } from '../../../lib/core/contract/lock-backend.interface.js';
 import { type LockEvent, LockManager, type LockManagerOptions } from '../../../lib/core/index.js';
+import { MemoryBackend } from '../../../lib/entries/memory.js';
 import { createRepeatableRandom } from '../time/repeatable-random.js';
 import { VirtualClock } from '../time/virtual-clock.js';
 

@@ -1,7 +1,7 @@
 import { test } from '@jest/globals';
 import { type Redis } from 'ioredis';
-import { RedisBackend, type RedisBackendOptions, type RedisConnectionOptions } from '../../../lib/entries/redis.js';
 import { LockManager, type LockManagerOptions } from '../../../lib/core/index.js';
+import { RedisBackend, type RedisBackendOptions, type RedisConnectionOptions } from '../../../lib/entries/redis.js';
 import { type Clock, systemClock } from '../../../lib/utils/clock.js';
 import { startRedisProxy } from '../proxies/redis-proxy.js';
 import { TcpProxy } from '../proxies/tcp-proxy.js';

@@ -1,6 +1,6 @@
 import { afterAll, beforeAll } from '@jest/globals';
-import { ZooKeeperBackend, type ZooKeeperBackendOptions } from '../../../lib/entries/zookeeper.js';
 import { type Lock, LockManager, type LockManagerOptions } from '../../../lib/core/index.js';
+import { ZooKeeperBackend, type ZooKeeperBackendOptions } from '../../../lib/entries/zookeeper.js';
 import {
   startZooKeeperServer,
   type ZooKeeperServer,

@@ -1,5 +1,5 @@
-import { MemoryBackend } from '../../../lib/entries/memory.js';
 import { type LockBackend } from '../../../lib/core/contract/lock-backend.interface.js';
+import { MemoryBackend } from '../../../lib/entries/memory.js';
 import type { Clock } from '../../../lib/utils/clock.js';
 import type { FullFixture } from './full-fixture.interface.js';
 

@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, describe, it } from '@jest/globals';
-import { ZooKeeperBackend } from '../../../lib/entries/zookeeper.js';
 import { type LockBackend } from '../../../lib/core/contract/lock-backend.interface.js';
+import { ZooKeeperBackend } from '../../../lib/entries/zookeeper.js';
 import { RawZooKeeperClient } from '../backends/raw-zookeeper-client.js';
 import { getConformanceProcessArgs } from '../conformance/conformance-process-args.js';
 import { describeFullConformance } from '../conformance/describe-full-conformance.js';

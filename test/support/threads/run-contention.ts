@@ -1,7 +1,7 @@
 import { once } from 'node:events';
 import { Worker } from 'node:worker_threads';
-import { SharedMemoryBackend } from '../../../lib/entries/shared-memory.js';
 import { SharedMemoryStore } from '../../../lib/backends/shared-memory/shared-memory.store.js';
+import { SharedMemoryBackend } from '../../../lib/entries/shared-memory.js';
 
 /** The task of a thread. */
 export interface Job {

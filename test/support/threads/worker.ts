@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type MessagePort, parentPort, workerData } from 'node:worker_threads';
-import { SharedMemoryBackend } from '../../../lib/entries/shared-memory.js';
 import { LockManager } from '../../../lib/core/index.js';
+import { SharedMemoryBackend } from '../../../lib/entries/shared-memory.js';
 import type { Job } from './run-contention.js';
 
 const { buffer, results, thread, threads, callers, maxLocalHandOffs, leaseMs, forMs, sections, die } =

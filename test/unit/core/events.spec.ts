@@ -1,8 +1,8 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { channel, subscribe, tracingChannel, unsubscribe } from 'node:diagnostics_channel';
 import { describe, expect, it, jest } from '@jest/globals';
-import { MemoryBackend } from '../../../lib/entries/memory.js';
 import { LockBackendError, type LockEvent, LockManager } from '../../../lib/core/index.js';
+import { MemoryBackend } from '../../../lib/entries/memory.js';
 import { NO_RETAINED_STATE, trackPromise, getRetainedState, TestCluster } from '../../support/backends/test-cluster.js';
 import { flushPromises } from '../../support/time/virtual-clock.js';
 

@@ -1,8 +1,8 @@
 import { hostname } from 'node:os';
 import { describe, expect, it } from '@jest/globals';
+import { type Lock, LockConfigError } from '../../../lib/core/index.js';
 import { type ClaimRequest } from '../../../lib/entries/backend.js';
 import { MemoryBackend } from '../../../lib/entries/memory.js';
-import { type Lock, LockConfigError } from '../../../lib/core/index.js';
 import { NO_RETAINED_STATE, trackPromise, getRetainedState, TestCluster } from '../../support/backends/test-cluster.js';
 
 const settled = (): Promise<void> => new Promise((resolve) => void setImmediate(resolve));

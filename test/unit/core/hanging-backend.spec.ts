@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
-import { type BackendClaim } from '../../../lib/entries/backend.js';
 import { type ClaimRequest } from '../../../lib/core/contract/lock-backend.interface.js';
 import { LockBackendError, type LockManager, LockNotAcquiredError } from '../../../lib/core/index.js';
+import { type BackendClaim } from '../../../lib/entries/backend.js';
 import { type FaultyNetwork, trackPromise, TestCluster } from '../../support/backends/test-cluster.js';
 import { flushPromises } from '../../support/time/virtual-clock.js';
 

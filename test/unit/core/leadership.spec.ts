@@ -1,8 +1,8 @@
 import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterEach, describe, expect, it, jest } from '@jest/globals';
-import { MemoryBackend } from '../../../lib/entries/memory.js';
 import { type Lock, LockConfigError, LockManager, type LockManagerOptions } from '../../../lib/core/index.js';
+import { MemoryBackend } from '../../../lib/entries/memory.js';
 import { trackPromise, TestCluster } from '../../support/backends/test-cluster.js';
 import { until } from '../../support/time/until.js';
 import { flushPromises } from '../../support/time/virtual-clock.js';

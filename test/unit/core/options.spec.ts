@@ -1,6 +1,5 @@
 import { describe, expect, it, jest } from '@jest/globals';
 import { NoopLockService } from 'nestjs-locked/testing';
-import { MemoryBackend } from '../../../lib/entries/memory.js';
 import { type BackendClaim } from '../../../lib/core/contract/lock-backend.interface.js';
 import {
   type AcquireOptions,
@@ -9,6 +8,7 @@ import {
   type LockManagerOptions,
   type RunOptions,
 } from '../../../lib/core/index.js';
+import { MemoryBackend } from '../../../lib/entries/memory.js';
 import { trackPromise } from '../../support/backends/test-cluster.js';
 import { flushPromises } from '../../support/time/virtual-clock.js';
 

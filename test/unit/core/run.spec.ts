@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
-import { MemoryBackend } from '../../../lib/entries/memory.js';
 import { LockManager } from '../../../lib/core/index.js';
+import { MemoryBackend } from '../../../lib/entries/memory.js';
 import { NO_RETAINED_STATE, trackPromise, getRetainedState, TestCluster } from '../../support/backends/test-cluster.js';
 
 describe('run', () => {

@@ -1,6 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
-import { type LockBackend } from '../../../lib/entries/backend.js';
 import { LockBackendError, LockConfigError } from '../../../lib/core/index.js';
+import { type LockBackend } from '../../../lib/entries/backend.js';
 import {
   FaultyNetwork,
   NO_RETAINED_STATE,

@@ -1,6 +1,6 @@
+import { isLockError } from '../../../errors/is-lock-error.js';
 import { LockBackendError } from '../../../errors/lock-backend.error.js';
 import { LockConfigError } from '../../../errors/lock-config.error.js';
-import { isLockError } from '../../../errors/is-lock-error.js';
 
 /** Pairs of an error pattern and the advice to show for it. The first matching pattern is used. */
 type ErrorRules = readonly (readonly [RegExp, string])[];

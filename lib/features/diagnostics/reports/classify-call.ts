@@ -1,7 +1,7 @@
 import type { Call, CallResult } from '../../../core/api/lock-observer.interface.js';
+import { isLockError } from '../../../errors/is-lock-error.js';
 import { LockLostError } from '../../../errors/lock-lost.error.js';
 import { LockNotAcquiredError } from '../../../errors/lock-not-acquired.error.js';
-import { isLockError } from '../../../errors/is-lock-error.js';
 import type { LockError } from '../../../errors/lock.error.js';
 import { getMessageWithoutDocsLink, maskUserInfo, truncate } from '../../../errors/messages.js';
 import type { Failure } from './operation-report.js';

@@ -2,8 +2,8 @@ import { Inject, Injectable, Logger, type OnModuleDestroy } from '@nestjs/common
 import { ModuleRef } from '@nestjs/core';
 import * as terminus from '@nestjs/terminus';
 import type { LockManager } from '../../../core/lock-manager.js';
-import { LockConfigError } from '../../../errors/lock-config.error.js';
 import { isLockError } from '../../../errors/is-lock-error.js';
+import { LockConfigError } from '../../../errors/lock-config.error.js';
 import { formatModuleImport } from '../../../invocation/inject-lock-service.util.js';
 import { DEFAULT_MODULE_NAME } from '../../../lock.constants.js';
 import { getLockServiceToken, LockService } from '../../../lock.service.js';

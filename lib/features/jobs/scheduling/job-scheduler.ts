@@ -1,9 +1,9 @@
 import type { ModulesContainer } from '@nestjs/core';
 import { createOptionsOrderError } from '../../../core/api/resolve-callback-arguments.js';
 import type { LockManager } from '../../../core/lock-manager.js';
+import { getLockModules } from '../../../discovery/get-lock-modules.util.js';
 import { LockConfigError } from '../../../errors/lock-config.error.js';
 import { formatValue } from '../../../errors/messages.js';
-import { getLockModules } from '../../../discovery/get-lock-modules.util.js';
 import { formatModuleImport } from '../../../invocation/inject-lock-service.util.js';
 import { MockSubstitute } from '../../../invocation/mock-substitute.js';
 import { DEFAULT_MODULE_NAME } from '../../../lock.constants.js';

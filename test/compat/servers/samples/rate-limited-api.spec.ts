@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
-import { RedisBackend } from '../../../../lib/entries/redis.js';
 import { LockManager } from '../../../../lib/core/index.js';
+import { RedisBackend } from '../../../../lib/entries/redis.js';
 import { type RedisServer, startRedisServer } from '../../../support/servers/redis-server.js';
 import { until } from '../../../support/time/until.js';
 import { type HttpResponse, send } from './http.js';

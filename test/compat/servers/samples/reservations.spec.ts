@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { Queue } from 'bullmq';
-import { RedisBackend } from '../../../../lib/entries/redis.js';
 import { LockManager } from '../../../../lib/core/index.js';
+import { RedisBackend } from '../../../../lib/entries/redis.js';
 import { type PostgresServer, startPostgres } from '../../../support/servers/postgres-server.js';
 import { type RedisServer, startRedisServer } from '../../../support/servers/redis-server.js';
 import { until } from '../../../support/time/until.js';

@@ -1,6 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
-import { type BackendClaim, CasBackend } from '../../../../lib/entries/backend.js';
 import { LockManager } from '../../../../lib/core/index.js';
+import { type BackendClaim, CasBackend } from '../../../../lib/entries/backend.js';
 import { trackPromise } from '../../../support/backends/test-cluster.js';
 import { createRepeatableRandom } from '../../../support/time/repeatable-random.js';
 import { flushPromises, VirtualClock } from '../../../support/time/virtual-clock.js';

@@ -1,7 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
-import { MongoBackend, type MongoBackendOptions } from '../../../../lib/entries/mongodb.js';
 import { MongoStore } from '../../../../lib/backends/mongodb/mongo.store.js';
 import { LockConfigError } from '../../../../lib/core/index.js';
+import { MongoBackend, type MongoBackendOptions } from '../../../../lib/entries/mongodb.js';
 import { closeAfterTest, expectAdvice } from '../../../support/backends/store-setup.js';
 
 const url = 'mongodb://user:swordfish@127.0.0.1:1/shop';

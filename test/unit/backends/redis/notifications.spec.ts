@@ -1,9 +1,9 @@
 import { beforeEach, describe, expect, it } from '@jest/globals';
-import { type ClaimStatus } from '../../../../lib/entries/backend.js';
 import { RedisBucket } from '../../../../lib/backends/redis/redis-bucket.js';
 import { RedisChannel } from '../../../../lib/backends/redis/redis-channel.js';
 import { RedisClaim } from '../../../../lib/backends/redis/redis-claim.js';
 import { type RedisTransport } from '../../../../lib/backends/redis/redis-transport.interface.js';
+import { type ClaimStatus } from '../../../../lib/entries/backend.js';
 import { systemClock } from '../../../../lib/utils/clock.js';
 import { until } from '../../../support/time/until.js';
 

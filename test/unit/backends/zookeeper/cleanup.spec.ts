@@ -1,6 +1,6 @@
 import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
-import { ZooKeeperBackend } from '../../../../lib/entries/zookeeper.js';
 import { type LockBackend } from '../../../../lib/core/contract/lock-backend.interface.js';
+import { ZooKeeperBackend } from '../../../../lib/entries/zookeeper.js';
 import { LockConfigError } from '../../../../lib/errors/lock-config.error.js';
 import { SimulatedDriver } from '../../../simulation/zookeeper/simulated-driver.js';
 import { SESSION_MS, VirtualZooKeeper } from './virtual-zookeeper.js';

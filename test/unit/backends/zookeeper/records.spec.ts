@@ -1,6 +1,6 @@
 import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
-import { type ZooKeeperBackend } from '../../../../lib/entries/zookeeper.js';
 import { ZooKeeperClient } from '../../../../lib/backends/zookeeper/zookeeper-client.js';
+import { type ZooKeeperBackend } from '../../../../lib/entries/zookeeper.js';
 import { VirtualZooKeeper } from './virtual-zookeeper.js';
 
 const DAY_MS = 86_400_000;

@@ -1,6 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
-import { MemoryBackend } from '../../../../lib/entries/memory.js';
 import { overwriteRecord } from '../../../../lib/core/contract/overwrite-record.js';
+import { MemoryBackend } from '../../../../lib/entries/memory.js';
 
 const content = { value: 'value', ttlMs: 600_000 };
 

@@ -1,8 +1,8 @@
 import { describe, expect, it } from '@jest/globals';
-import type { BackendClaim, ClaimStatus } from '../../../../lib/entries/backend.js';
-import { MemoryBackend } from '../../../../lib/entries/memory.js';
 import { Claim, type ClaimListener } from '../../../../lib/core/queue/claim.js';
 import { Runtime } from '../../../../lib/core/runtime/runtime.js';
+import type { BackendClaim, ClaimStatus } from '../../../../lib/entries/backend.js';
+import { MemoryBackend } from '../../../../lib/entries/memory.js';
 import { LockConfigError } from '../../../../lib/errors/lock-config.error.js';
 import { systemRandom } from '../../../../lib/utils/clock.js';
 import { VirtualClock } from '../../../support/time/virtual-clock.js';

@@ -1,7 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
-import { MemoryBackend } from '../../../../lib/entries/memory.js';
 import { INTERNALS } from '../../../../lib/core/api/internals.js';
 import { type Lock, LockBackendError } from '../../../../lib/core/index.js';
+import { MemoryBackend } from '../../../../lib/entries/memory.js';
 import { onAbort } from '../../../../lib/utils/abort.js';
 import {
   failOnEndlessLoop,

@@ -1,6 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
-import { MemoryBackend } from '../../../../lib/entries/memory.js';
 import { LockLostError, LockManager } from '../../../../lib/core/index.js';
+import { MemoryBackend } from '../../../../lib/entries/memory.js';
 import { TestCluster } from '../../../support/backends/test-cluster.js';
 import { flushPromises } from '../../../support/time/virtual-clock.js';
 

@@ -1,7 +1,7 @@
 import { afterEach, describe, expect, it, jest } from '@jest/globals';
-import { MemoryBackend } from '../../../../lib/entries/memory.js';
 import { SharingSet } from '../../../../lib/core/contract/sharing-set.js';
 import { LockManager } from '../../../../lib/core/index.js';
+import { MemoryBackend } from '../../../../lib/entries/memory.js';
 import {
   failOnEndlessLoop,
   NO_RETAINED_STATE,

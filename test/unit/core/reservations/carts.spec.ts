@@ -1,7 +1,7 @@
 import assert from 'node:assert';
 import { describe, expect, it } from '@jest/globals';
-import type { ReservationRequest, ReservationResponse } from '../../../../lib/entries/backend.js';
 import { LockConfigError, type LockManager } from '../../../../lib/core/index.js';
+import type { ReservationRequest, ReservationResponse } from '../../../../lib/entries/backend.js';
 import {
   FaultyNetwork,
   getRetainedState,

@@ -1,6 +1,6 @@
 import { MemoryBackend } from '../../../../lib/entries/memory.js';
-import { createRandomGenerator } from '../../../../lib/testing/conformance/create-random-generator.js';
 import { TestingBackend } from '../../../../lib/entries/testing.js';
+import { createRandomGenerator } from '../../../../lib/testing/conformance/create-random-generator.js';
 import { describeFullConformance } from '../../../support/conformance/describe-full-conformance.js';
 import { injectRandomly } from '../../../support/conformance/fault-plan.js';
 import { FaultyBackend } from '../../../support/conformance/faulty.backend.js';

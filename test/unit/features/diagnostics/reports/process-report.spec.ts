@@ -1,7 +1,7 @@
 import { beforeEach, describe, expect, it, jest } from '@jest/globals';
-import { MemoryBackend } from '../../../../../lib/entries/memory.js';
 import { INTERNALS } from '../../../../../lib/core/api/internals.js';
 import { LockManager } from '../../../../../lib/core/index.js';
+import { MemoryBackend } from '../../../../../lib/entries/memory.js';
 import { mapOutcomes, sum } from '../../../../../lib/features/diagnostics/reports/operation-report.js';
 import {
   type ProcessReport,

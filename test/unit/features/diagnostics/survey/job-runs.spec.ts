@@ -1,6 +1,6 @@
 import { beforeEach, describe, expect, it, jest } from '@jest/globals';
-import { MemoryBackend } from '../../../../../lib/entries/memory.js';
 import { LockManager } from '../../../../../lib/core/index.js';
+import { MemoryBackend } from '../../../../../lib/entries/memory.js';
 import { readJobRuns } from '../../../../../lib/features/diagnostics/survey/job-runs.js';
 import type { JobRecord, OutcomeEntry, RunEntry } from '../../../../../lib/features/jobs/records/job-record.js';
 

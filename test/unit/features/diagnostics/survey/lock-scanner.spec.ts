@@ -1,7 +1,7 @@
 import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
-import { MemoryBackend } from '../../../../../lib/entries/memory.js';
 import { INTERNALS } from '../../../../../lib/core/api/internals.js';
 import { LockManager } from '../../../../../lib/core/index.js';
+import { MemoryBackend } from '../../../../../lib/entries/memory.js';
 import { buildViewModel } from '../../../../../lib/features/dashboard/view-model.js';
 import { type ProcessReport, serializeReport } from '../../../../../lib/features/diagnostics/reports/process-report.js';
 import { LockScanner } from '../../../../../lib/features/diagnostics/survey/lock-scanner.js';

@@ -1,6 +1,6 @@
 import { describe, expect, it, jest } from '@jest/globals';
-import { MemoryBackend } from '../../../../../lib/entries/memory.js';
 import { LockManager } from '../../../../../lib/core/index.js';
+import { MemoryBackend } from '../../../../../lib/entries/memory.js';
 import { Job } from '../../../../../lib/features/jobs/engine/job.js';
 import { type JobRecord, parseJobRecord } from '../../../../../lib/features/jobs/records/job-record.js';
 import { createIntervalSchedule } from '../../../../../lib/features/jobs/schedules/simple-schedules.js';
