@@ -1,3 +1,4 @@
+import { basename } from 'node:path';
 import { expect, it } from '@jest/globals';
 import { readPackageJson, readSourceFiles } from '../support/repository/source.js';
 
@@ -10,6 +11,16 @@ it('the entry points', () => {
     typeof target === 'string' ? target : target.default,
   ]);
   expect(Object.fromEntries(entries)).toMatchSnapshot();
+});
+
+it('package.json exports each file of lib/entries under its own name', () => {
+  const expected = [...readSourceFiles('lib/entries').keys()].map((file) => {
+    const name = basename(file, '.ts');
+    const [esm, commonjs] = [`./dist/entries/${name}.js`, `./dist/commonjs/entries/${name}.js`];
+    return [`./${name}`, { 'module-sync': esm, module: esm, require: commonjs, default: esm }];
+  });
+  const subpaths = Object.entries(readPackageJson().exports).filter(([path]) => /^\.\/[\w-]+$/.test(path));
+  expect(subpaths).toEqual(expected);
 });
 
 it('the published declarations, without their comments', () => {
