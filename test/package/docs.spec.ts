@@ -128,12 +128,20 @@ describe('README', () => {
     expect(['nestjs-locked', 'redlock'].map((name) => readWait(name).toFixed())).toEqual([own, other]);
   });
 
+  it('names the class of each backend that replicas can share', () => {
+    const entries = [...readSourceFiles('lib/entries').values()].join('');
+    const classes = entries.match(/(?<=^export \{ )(?!Cas|Memory|SharedMemory|Testing)\w+Backend\b/gm) ?? [];
+    expect(classes).toContain('ZooKeeperBackend');
+    expect(new Set(readme.match(/(?<=`)\w+Backend(?=`)/g))).toEqual(new Set(classes));
+  });
+
   it('names only commands that exist', () => {
     const blocks = Array.from(readme.matchAll(/^```sh\n([\s\S]*?)^```$/gm), ([, block]) => block!.trim().split('\n'));
     // quick-start.spec.ts runs the lines with curl.
-    const commands = blocks.flat().filter((command) => !command.startsWith('curl '));
-    const names = commands.map((command) => /^npm (?:run )?([\w:]+)/.exec(command)?.[1] ?? command);
-    expect(names).toEqual(expect.arrayContaining(['install', 'start', 'test']));
+    const inText = readme.match(/(?<=`)npm [^`]+(?=`)/g) ?? [];
+    const commands = [...blocks.flat(), ...inText].filter((command) => !command.startsWith('curl '));
+    const names = commands.map((command) => /^npm (?:run )?([\w:-]+)/.exec(command)?.[1] ?? command);
+    expect(names).toEqual(expect.arrayContaining(['install', 'start', 'test', 'break-the-lock']));
     for (const name of names) expect(['install', ...Object.keys(readPackageJson().scripts)]).toContain(name);
   });
 });
