@@ -3,7 +3,7 @@ import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
 const DIST = dirname(fileURLToPath(import.meta.resolve('nestjs-locked')));
-const SOURCE = ['chunks', 'transactions']
+const SOURCE = ['chunks', 'entries']
   .flatMap((folder) => readdirSync(join(DIST, folder)).map((file) => join(DIST, folder, file)))
   .filter((path) => path.endsWith('.js'))
   .map((path) => readFileSync(path, 'utf8'))

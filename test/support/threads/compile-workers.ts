@@ -4,6 +4,7 @@ import { CompiledSources } from '../processes/compiled-sources.js';
 export function compileWorkers(): CompiledSources {
   return new CompiledSources(
     'lib/core',
+    'lib/entries',
     'lib/errors',
     'lib/utils',
     'lib/backends/cas',

@@ -8,11 +8,11 @@ import { ROOT } from '../../../support/repository/source.js';
 
 it('the page is no part of the OpenAPI document of the application, and has none of its rate limits', async () => {
   // The process starts faster without the hooks of typescript.mjs, which see every import of Nest and Swagger.
-  using compiled = new CompiledSources('lib', 'test/e2e/dashboard');
+  using compiled = new CompiledSources('lib', 'test/slow/e2e/dashboard');
   cpSync(join(ROOT, 'lib/features/dashboard/public'), compiled.getOutputPath('lib/features/dashboard/public'), {
     recursive: true,
   });
-  const program = compiled.getOutputPath('test/e2e/dashboard/public-api.process.ts');
+  const program = compiled.getOutputPath('test/slow/e2e/dashboard/public-api.process.ts');
   const { stdout } = await promisify(execFile)(process.execPath, [program]);
   expect(JSON.parse(stdout)).toEqual({
     documented: ['/orders'],

@@ -4,8 +4,8 @@ import { Controller, Get, Module } from '@nestjs/common';
 import { APP_GUARD, NestFactory } from '@nestjs/core';
 import { DocumentBuilder, SwaggerModule } from '@nestjs/swagger';
 import { ThrottlerGuard, ThrottlerModule } from '@nestjs/throttler';
-import { LockDashboardModule } from '../../../lib/entries/dashboard.js';
-import { LockModule } from '../../../lib/index.js';
+import { LockDashboardModule } from '../../../../lib/entries/dashboard.js';
+import { LockModule } from '../../../../lib/index.js';
 
 @Controller('orders')
 class OrdersController {
