@@ -1,5 +1,5 @@
-import mysql from '../ticket-sale/mysql.shared-backend.js';
-import postgres from '../ticket-sale/postgres.shared-backend.js';
+import { startLocalMariaDb } from '../ticket-sale/mysql.shared-backend.js';
+import { startLocalPostgres } from '../ticket-sale/postgres.shared-backend.js';
 import { breakTheLock, isProof, type Outcome, type Protection } from './break-the-lock.js';
 import { openDatabase } from './open-database.js';
 import { stopProcesses } from './stop-processes.js';
@@ -9,7 +9,8 @@ import { stopProcesses } from './stop-processes.js';
 // without.
 const runs = Number(process.argv[2] ?? 1);
 const outcomes: Record<string, Record<Protection, Outcome>> = {};
-for (const { start } of [postgres, mysql]) {
+// The demo drops tables, so it never uses a server that the environment names.
+for (const start of [startLocalPostgres, startLocalMariaDb]) {
   const server = await start();
   const url = String(server.address);
   const database = openDatabase(url);
@@ -31,6 +32,7 @@ const rows = Object.entries(outcomes).map(([name, { nothing, column, fence }]) =
     'with a fence': show(fence),
   },
 ]);
+console.log('\nLost additions, out of those whose call succeeded:');
 console.table(Object.fromEntries(rows));
 const isProven = isProof(Object.values(outcomes));
 console.log(isProven ? 'With a fence, no addition was lost.' : 'FAILED');

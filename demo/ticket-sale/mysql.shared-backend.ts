@@ -3,33 +3,39 @@ import { chownSync } from 'node:fs';
 import { join } from 'node:path';
 import { createConnection } from 'mysql2/promise';
 import { MysqlBackend } from 'nestjs-locked/mysql';
-import { type SharedBackend } from './shared-backend.js';
+import { type SharedBackend, type StartedServer } from './shared-backend.js';
 import { startLocalServer, findServerUser } from './local-server.js';
+
+const INSTALL_ADVICE = 'install MariaDB (Debian: apt-get install mariadb-server)';
 
 const mysql: SharedBackend = {
   async start() {
     const { MYSQL_URL: address } = process.env;
     if (address) return { address, stop: async () => undefined };
-    const advice = 'install MariaDB (Debian: apt-get install mariadb-server), or set MYSQL_URL to a server that runs';
-    return startLocalServer(advice, async (port, folder) => {
-      const user = findServerUser('mysql');
-      if (user !== undefined) chownSync(folder, user.uid, user.gid);
-      const data = `--datadir=${join(folder, 'data')}`;
-      const install = ['--no-defaults', data, '--auth-root-authentication-method=normal'];
-      execFileSync('mariadb-install-db', install, { cwd: folder, stdio: 'ignore', ...user });
-      const server = `mysql://root@127.0.0.1:${port}/`;
-      const ping = async (): Promise<void> => {
-        const connection = await createConnection(server);
-        await connection.query('CREATE DATABASE IF NOT EXISTS test');
-        await connection.end();
-      };
-      const socket = `--socket=${join(folder, 's')}`;
-      const args = ['--no-defaults', data, `--port=${port}`, '--bind-address=127.0.0.1', socket];
-      return { address: `${server}test`, command: '/usr/sbin/mariadbd', args, user, signal: 'SIGTERM', ping };
-    });
+    return startLocalMariaDb(`${INSTALL_ADVICE}, or set MYSQL_URL to a server that runs`);
   },
   connect(url) {
     return new MysqlBackend({ url: String(url), table: 'ticket_sale_locks', createTable: true });
   },
 };
 export default mysql;
+
+/** Starts a temporary MariaDB server. `advice` says what to do if it does not start. */
+export function startLocalMariaDb(advice = INSTALL_ADVICE): Promise<StartedServer> {
+  return startLocalServer(advice, async (port, folder) => {
+    const user = findServerUser('mysql');
+    if (user !== undefined) chownSync(folder, user.uid, user.gid);
+    const data = `--datadir=${join(folder, 'data')}`;
+    const install = ['--no-defaults', data, '--auth-root-authentication-method=normal'];
+    execFileSync('mariadb-install-db', install, { cwd: folder, stdio: 'ignore', ...user });
+    const server = `mysql://root@127.0.0.1:${port}/`;
+    const ping = async (): Promise<void> => {
+      const connection = await createConnection(server);
+      await connection.query('CREATE DATABASE IF NOT EXISTS test');
+      await connection.end();
+    };
+    const socket = `--socket=${join(folder, 's')}`;
+    const args = ['--no-defaults', data, `--port=${port}`, '--bind-address=127.0.0.1', socket];
+    return { address: `${server}test`, command: '/usr/sbin/mariadbd', args, user, signal: 'SIGTERM', ping };
+  });
+}

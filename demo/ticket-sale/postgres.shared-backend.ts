@@ -3,30 +3,16 @@ import { chownSync, existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { PostgresBackend } from 'nestjs-locked/postgres';
 import { Client } from 'pg';
-import { type SharedBackend } from './shared-backend.js';
+import { type SharedBackend, type StartedServer } from './shared-backend.js';
 import { startLocalServer, findServerUser } from './local-server.js';
+
+const INSTALL_ADVICE = 'install PostgreSQL (Debian: apt-get install postgresql)';
 
 const postgres: SharedBackend = {
   async start() {
     const { DATABASE_URL: address } = process.env;
     if (address) return { address, stop: async () => undefined };
-    const advice = 'install PostgreSQL (Debian: apt-get install postgresql), or set DATABASE_URL to one that runs';
-    return startLocalServer(advice, (port, folder) => {
-      const user = findServerUser('postgres');
-      if (user !== undefined) chownSync(folder, user.uid, user.gid);
-      const data = join(folder, 'data');
-      const init = ['-D', data, '-U', 'postgres', '-A', 'trust', '--no-sync', '--no-instructions'];
-      execFileSync(findProgram('initdb'), init, { cwd: folder, stdio: 'ignore', ...user });
-      const settings = { port, listen_addresses: '127.0.0.1', unix_socket_directories: '', fsync: 'off' };
-      const url = `postgres://postgres@127.0.0.1:${port}/postgres`;
-      return {
-        address: url,
-        command: findProgram('postgres'),
-        args: ['-D', data, ...Object.entries(settings).flatMap(([name, value]) => ['-c', `${name}=${value}`])],
-        user,
-        ping: () => ping(url),
-      };
-    });
+    return startLocalPostgres(`${INSTALL_ADVICE}, or set DATABASE_URL to one that runs`);
   },
   connect(url) {
     const table = 'ticket_sale_locks';
@@ -34,6 +20,26 @@ const postgres: SharedBackend = {
   },
 };
 export default postgres;
+
+/** Starts a temporary PostgreSQL server. `advice` says what to do if it does not start. */
+export function startLocalPostgres(advice = INSTALL_ADVICE): Promise<StartedServer> {
+  return startLocalServer(advice, (port, folder) => {
+    const user = findServerUser('postgres');
+    if (user !== undefined) chownSync(folder, user.uid, user.gid);
+    const data = join(folder, 'data');
+    const init = ['-D', data, '-U', 'postgres', '-A', 'trust', '--no-sync', '--no-instructions'];
+    execFileSync(findProgram('initdb'), init, { cwd: folder, stdio: 'ignore', ...user });
+    const settings = { port, listen_addresses: '127.0.0.1', unix_socket_directories: '', fsync: 'off' };
+    const url = `postgres://postgres@127.0.0.1:${port}/postgres`;
+    return {
+      address: url,
+      command: findProgram('postgres'),
+      args: ['-D', data, ...Object.entries(settings).flatMap(([name, value]) => ['-c', `${name}=${value}`])],
+      user,
+      ping: () => ping(url),
+    };
+  });
+}
 
 /** Returns the path of a program of PostgreSQL. Debian installs several versions side by side, outside of PATH. */
 function findProgram(name: string): string {
