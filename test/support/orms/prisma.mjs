@@ -34,6 +34,8 @@ export async function open(url, { schema }) {
     fenceOptions: { dialect: isMySql(url) ? 'mysql' : 'postgres' },
     manualTransaction: (body) => base.$extends({}).$transaction(body),
     listNonTransactions: () => [base, base.$extends({})],
+    // With Prisma 6.19 and its adapter for MariaDB, this happened in 23 of 601 tries, without any lock.
+    hangsIfClosedDuringQuery: isMySql(url),
     dropFences: () => client.$executeRawUnsafe(DROP_FENCES),
     close: () => client.$disconnect(),
   };

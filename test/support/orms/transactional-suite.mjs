@@ -6,6 +6,7 @@
 //   getDb()                     what a query of the locked code uses; default: host.tx
 //   exported                    the exports of the ORM's package
 //   keepsEndedTransaction       whether late work stays in a transaction that has ended
+//   hangsIfClosedDuringQuery    whether a transaction may never end if the client is closed during one of its queries
 import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { OnEvent } from '@nestjs/event-emitter';
@@ -173,10 +174,10 @@ const CASES = {
   },
 
   async 'a shutdown that closes the pool after drainMs ends as it does with the transaction of the ORM'(context) {
-    const { id, url } = context;
+    const { a, id, url } = context;
     const steps = {
       'a slow HTTP call': () => sleep(20),
-      'a loop of short queries': (replica) => replica.add(id, 0),
+      ...(!a.orm.hangsIfClosedDuringQuery && { 'a loop of short queries': (replica) => replica.add(id, 0) }),
       ...(isPostgres(url) && { 'a slow query': (replica) => replica.sql('SELECT 1 AS one FROM pg_sleep(0.5)') }),
     };
     for (const [name, step] of Object.entries(steps)) {
