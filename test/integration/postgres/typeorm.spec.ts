@@ -208,3 +208,19 @@ it('a warning at start-up names a lock inside of @Transactional if LockModule ha
   );
   expect(log.warnings).toEqual([expect.stringMatching(/Mistakes\.pay: .* may open a transaction/)]);
 });
+
+it("fences in a tenant's schema, once its table is created as docs/faq.md says", async () => {
+  await primary.admin.query('CREATE SCHEMA tenant_7');
+  const tenant = await new DataSource({ type: 'postgres', url: primary.url, schema: 'tenant_7' }).initialize();
+  const locks = new LockManager({ backend: new MemoryBackend() });
+  const fenceOrder = () => locks.run('tenant:7:order:42', () => tenant.transaction((manager) => fence(manager)));
+  try {
+    await expect(fenceOrder()).rejects.toMatchObject({ code: 'LOCK_CONFIG' });
+    await tenant.query(fenceTableSql('postgres', 'tenant_7.nestjs_locked_fences'));
+    await fenceOrder();
+    const { rows } = await primary.admin.query('SELECT lock_key FROM tenant_7.nestjs_locked_fences');
+    expect(rows).toEqual([{ lock_key: 'tenant:7:order:42' }]);
+  } finally {
+    await tenant.destroy();
+  }
+});
