@@ -51,8 +51,9 @@ export function formatValue(value: unknown): string {
 
 /** Replaces the user and the password of each URL. They end at the last `@`, which a password may contain, too. */
 export function maskUserInfo(text: string): string {
-  // Each match takes the rest of its word, so that a long text with many URLs is read only once.
-  return text.replace(/(?<=:\/\/)\S+/g, (rest) => {
+  // Each match takes the rest of its word, so that a long text with many URLs is read only once. With `+` in
+  // place of `*`, a word of several megabytes overflows the stack when V8 has stopped optimizing regular expressions.
+  return text.replace(/(?<=:\/\/)\S*/g, (rest) => {
     const end = rest.lastIndexOf('@');
     return end === -1 ? rest : `***${rest.slice(end)}`;
   });
