@@ -11,6 +11,7 @@
  * | `INTERCEPTORS_METADATA`                                   | tracking the handlers of a LockInterceptor       |
  * | `SSE_METADATA`                                            | ending the wait of a disconnected `@Sse` client  |
  * | `PATH_METADATA`                                           | keeping the order of the routes                  |
+ * | `addGlobalFilter`, `getGlobalFilters`                     | getting lock errors ahead of a catch-all filter  |
  * | `FILTER_CATCH_EXCEPTIONS`, `getGlobalRequestFilters`      | passing a lock error to another global filter    |
  * | `REQUEST_CONTEXT_ID`                                      | finding the request-scoped filters of a request  |
  * | `getGlobalGuards`, `getGlobalRequestGuards`               | the advice of the dashboard about global guards  |
