@@ -293,7 +293,7 @@ describe('a job', () => {
     const app = await startApp(withLocks([WarmUp]), log);
     await pass(120_000);
     await app.get(WarmUp).run();
-    expect(delays).toEqual([0, undefined]);
+    expect(delays).toStrictEqual([0, undefined]);
   });
 });
 

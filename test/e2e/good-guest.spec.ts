@@ -326,6 +326,26 @@ describe('a handler that an inner interceptor abandons', () => {
     );
   });
 
+  it.each(['its class', 'the application'])('holds the lock of %s if its constructor has bound it', (owner) => {
+    const isGlobal = owner === 'the application';
+    const interceptors = [LockInterceptor('work'), Abandon];
+
+    @Controller()
+    @UseInterceptors(...(isGlobal ? [] : interceptors))
+    class Routes {
+      constructor() {
+        this.work = this.work.bind(this);
+      }
+
+      @Get()
+      work(): Promise<string> {
+        return work();
+      }
+    }
+    const providers = isGlobal ? interceptors.map((useClass) => ({ provide: APP_INTERCEPTOR, useClass })) : [];
+    return expectLockToBeHeld({ metadata: { controllers: [Routes] }, send: (app) => get(app, '/') }, providers);
+  });
+
   it.each([
     ['controller', Scope.DEFAULT],
     ['controller', Scope.REQUEST],
@@ -402,7 +422,7 @@ describe('the EventBus', () => {
       bus.publishAll([new Paid()]);
     });
     expect(publisherKeys).toEqual(['order', 'order']);
-    expect(app.get(PaidHandler).lockKeys).toEqual([undefined, undefined]);
+    expect(app.get(PaidHandler).lockKeys).toStrictEqual([undefined, undefined]);
   });
 });
 
