@@ -263,7 +263,7 @@ describe('a batch of writes to etcd', () => {
     await store.writeBatch([createInsertion('a'), createInsertion('b')]);
     const { header } = await full.request<{ header: { member_id: string } }>('/v3/maintenance/status', {});
     await full.request('/v3/maintenance/alarm', { action: 'ACTIVATE', alarm: 'NOSPACE', memberID: header.member_id });
-    expect(await store.writeBatch([createInsertion('c'), createInsertion('d')])).toEqual([undefined, undefined]);
+    expect(await store.writeBatch([createInsertion('c'), createInsertion('d')])).toStrictEqual([undefined, undefined]);
     expect(await listKeys(store, '')).toEqual(['a', 'b']);
   });
 });

@@ -2,6 +2,7 @@ import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { type Collection, type Db, MongoClient, type MongoClientOptions } from 'mongodb';
 import mongoose from 'mongoose';
 import { MongoStore } from '../../../lib/backends/mongodb/mongo.store.js';
+import { VERSION_BLOCK_SIZE } from '../../../lib/backends/mongodb/version-counter.js';
 import type { Version } from '../../../lib/entries/backend.js';
 import { describeStoreConformance } from '../../../lib/entries/conformance.js';
 import type { MongoBackendOptions } from '../../../lib/entries/mongodb.js';
@@ -126,6 +127,24 @@ describe('the collection of the locks', () => {
     );
   });
 
+  it('has versions that rise after batches have used up a block, although the clock was set back', async () => {
+    const collection = createTableName();
+    const store = open(collection);
+    await useKey(store, 'key');
+    // The counter looks as if it was last used an hour from now.
+    await getCollection(collection).updateOne({ _id: COUNTER }, [
+      { $set: { block: { $add: ['$block', HOUR_MS * 1_000] } } },
+    ]);
+    let version = await getWrittenVersion(store.write(createWrite('key', A, null)));
+    for (let count = 0; count < VERSION_BLOCK_SIZE; count += 1) {
+      const [result] = await store.writeBatch([createWrite('key', B, version)]);
+      version = getVersion(result);
+    }
+    await getWrittenVersion(store.write(createWrite('key', null, version)));
+    await getCollection(collection).deleteOne({ _id: 'key' });
+    expect(await useKey(store, 'key')).toBeGreaterThan(version);
+  });
+
   it('keeps a key that was deleted, read or written in vain only for a minute', async () => {
     const collection = createTableName();
     const store = open(collection);
@@ -154,7 +173,7 @@ describe('the collection of the locks', () => {
       await getCollection(collection).insertOne(foreign);
       await expectAdvice(store.write(createWrite('key', A, null, true)), 'other documents');
       await expectAdvice(store.read('key'), 'other documents');
-      expect(await store.writeBatch([createWrite('key', A, null)])).toEqual([undefined]);
+      expect(await store.writeBatch([createWrite('key', A, null)])).toStrictEqual([undefined]);
       expect(await getCollection(collection).findOne({ _id: 'key' })).toEqual(foreign);
     },
   );

@@ -9,6 +9,7 @@ import { CasBackend } from '../../../lib/entries/backend.js';
 import { describeStoreConformance } from '../../../lib/entries/conformance.js';
 import { type MysqlBackendOptions, type MysqlConnectionOptions, mysqlTableSql } from '../../../lib/entries/mysql.js';
 import { NotSentError } from '../../../lib/errors/not-sent.error.js';
+import { append, edit } from '../../../lib/testing/conformance/store/edits.cases.js';
 import { createWrite, getVersion, writeAll } from '../../../lib/testing/conformance/store/store-calls.js';
 import {
   A,
@@ -218,6 +219,18 @@ describe.each([
       const readExpiry = async () => (await readExpiries(table))[0];
       return { store: open({ table }), readExpiry };
     });
+
+    it('is not reported as unsent if it has taken effect, and no connection is left to read its result', async () => {
+      const store = open({ table: createTableName() });
+      await store.write(createWrite('key', Buffer.from('\na,'), null));
+      const { run } = MysqlPool.prototype;
+      spyOnStatements()
+        .mockImplementationOnce(run)
+        .mockRejectedValueOnce(new NotSentError(new Error('no connection')));
+      const error = await captureError(edit(store, append('b')));
+      expect(await store.read('key')).toMatchObject({ value: Buffer.from('\na,\nb,') });
+      expect([error.message, error instanceof NotSentError]).toEqual(['no connection', false]);
+    });
   });
 
   describe('a value', () => {
@@ -416,6 +429,25 @@ describe.each([
       });
       await store.deleteExpired();
       expect(await listKeys(store, '')).toEqual(['renewed']);
+    });
+
+    it('keeps the versions of a key rising if the key is used and deleted again after its row was found', async () => {
+      const table = createTableName();
+      const [store, other] = [open({ table }), open({ table })];
+      // The row looks as if it was deleted an hour from now.
+      let highest = (await getWrittenVersion(store.write(createWrite('key', A, null)))) + 3_600_000_000n;
+      await admin.query(
+        `UPDATE ${table} SET version = ${highest}, value = NULL, expires_at = 0 WHERE lock_key = 'key'`,
+      );
+      const { run } = MysqlPool.prototype;
+      spyOnStatements().mockImplementationOnce(async function (this: MysqlPool, statement) {
+        const rows = await run.call(this, statement);
+        highest = await getWrittenVersion(other.write(createWrite('key', A, null)));
+        await getWrittenVersion(other.write(createWrite('key', null, highest)));
+        return rows;
+      });
+      await store.deleteExpired();
+      expect(await getWrittenVersion(store.write(createWrite('key', A, null)))).toBeGreaterThan(highest);
     });
 
     it('does not read the rows that have not expired', async () => {

@@ -200,7 +200,7 @@ describe('LockHealthIndicator on Redis', () => {
     const verify = jest.spyOn(backend, 'verify');
     expect(await getWarnings()).toHaveLength(1);
     await redis.admin.config('SET', 'appendonly', 'yes');
-    expect([await getWarnings(), await getWarnings()]).toEqual([undefined, undefined]);
+    expect([await getWarnings(), await getWarnings()]).toStrictEqual([undefined, undefined]);
     expect(verify).toHaveBeenCalledTimes(2);
   });
 

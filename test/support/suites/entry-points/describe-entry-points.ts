@@ -39,7 +39,7 @@ export function describeEntryPoints(
 
         it('runs two calls at once without @Locked', () => {
           expect(without.maxConcurrent).toBeGreaterThan(1);
-          expect(without.snapshots).toEqual([undefined, undefined]);
+          expect(without.snapshots).toStrictEqual([undefined, undefined]);
           expect(without.workers).toBe(workers?.[scope] ?? WORKERS[scope]);
           expect(without.tag).toBe('kept');
           expect(inspect([without.responses, without.errors], { depth: 9 })).toContain(shows);

@@ -51,20 +51,20 @@ describe('a claim on Redis', () => {
     // Simulates an answer that came too late for the core, which still knows the first sequence.
     await waitsWith(200, SECOND);
     channel.onMessage(`id 100 1000 ${SECOND}`);
-    expect(notifications).toEqual([undefined]);
+    expect(notifications).toStrictEqual([undefined]);
   });
 
   it('is not granted by a server of another epoch, but learns that it should ask', async () => {
     await waitsWith(100, FIRST);
     channel.onMessage(`id 100 1000 ${SECOND}`);
-    expect(notifications).toEqual([undefined]);
+    expect(notifications).toStrictEqual([undefined]);
   });
 
   it('is not granted while its own attempt is not answered, but learns that it should ask', async () => {
     await waitsWith(100, FIRST);
     await attempts();
     channel.onMessage(`id 100 1000 ${FIRST}`);
-    expect(notifications).toEqual([undefined]);
+    expect(notifications).toStrictEqual([undefined]);
   });
 
   it('takes its sequence from the answer to its latest attempt, whichever answer comes last', async () => {
@@ -86,7 +86,7 @@ describe('a claim on Redis', () => {
     const claim = '1:1000:node:id ';
     expect(sent).toEqual([`j ${claim}`, `J 100@${FIRST} ${claim}`, `J 100@ ${claim}`]);
     channel.onMessage(`id 100 1000 ${FIRST}`);
-    expect(notifications).toEqual([undefined]);
+    expect(notifications).toStrictEqual([undefined]);
     answers[2]!(['waiting', 200, 0, 1_000, 1_000, SECOND]);
     expect(await status).toMatchObject({ held: false, sequence: 200n });
   });
