@@ -3,6 +3,7 @@ import type { Clock } from '../../../lib/utils/clock.js';
 interface Timer {
   readonly due: number;
   readonly callback: () => void;
+  hasRef: boolean;
 }
 
 /** A clock that only its methods move. Wall and monotonic time can differ, as on a machine that was suspended. */
@@ -10,6 +11,11 @@ export class VirtualClock implements Clock {
   private time = 1_000;
   private offset = 1_800_000_000_000;
   private readonly timers = new Set<Timer>();
+
+  /** Whether a timer is pending that would keep a real process from exiting. */
+  get keepsProcessAlive(): boolean {
+    return [...this.timers].some(({ hasRef }) => hasRef);
+  }
 
   now(): number {
     return this.time;
@@ -20,9 +26,13 @@ export class VirtualClock implements Clock {
   }
 
   setTimeout(callback: () => void, delayMs: number): { cancel: () => void; ref: () => void; unref: () => void } {
-    const timer = { due: this.time + Math.max(0, delayMs), callback };
+    const timer = { due: this.time + Math.max(0, delayMs), callback, hasRef: true };
     this.timers.add(timer);
-    return { cancel: () => void this.timers.delete(timer), ref: () => undefined, unref: () => undefined };
+    return {
+      cancel: () => void this.timers.delete(timer),
+      ref: () => void (timer.hasRef = true),
+      unref: () => void (timer.hasRef = false),
+    };
   }
 
   setImmediate(callback: () => void): void {

@@ -29,6 +29,25 @@ describe('an event', () => {
     await successor.release();
   });
 
+  it('names the key, the claim and the operation of a renewal, a failed renewal and a failed release', async () => {
+    const world = new TestCluster();
+    const { locks, network, events } = world.process({ name: 'orders', leaseMs: 3_000 });
+    const lock = await locks.acquire('a', { operation: 'Orders.ship' });
+    const [{ claim } = { claim: '' }] = (await locks.inspect('a')).holders;
+    await world.clock.advance(1_000);
+    network.fault = () => 'not sent';
+    await world.clock.advance(1_000);
+    await lock.release();
+    await flushPromises();
+    const common = { service: 'orders', backend: 'memory', key: 'a', claim, operation: 'Orders.ship' };
+    const error = new Error('connection refused');
+    expect(events.filter(({ type }) => type !== 'acquired' && type !== 'released')).toEqual([
+      { ...common, type: 'renewed' },
+      { ...common, type: 'renewal-failed', error },
+      { ...common, type: 'release-failed', error },
+    ]);
+  });
+
   it('names a lost lock, and how long it was held', async () => {
     const world = new TestCluster();
     const { locks, events } = world.process({ leaseMs: 300 });

@@ -1,5 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
 import { INTERNALS } from '../../../../lib/core/api/internals.js';
+import { LockManager } from '../../../../lib/core/index.js';
+import { MemoryBackend } from '../../../../lib/entries/memory.js';
 import { TestCluster, trackPromise } from '../../../support/backends/test-cluster.js';
 
 describe('a shutdown in which the application closes the client of the backend', () => {
@@ -29,6 +31,23 @@ describe('a shutdown in which the application closes the client of the backend',
     expect(await world.queueLength('a')).toBe(1);
     await world.clock.advance(1);
     expect(await world.queueLength('a')).toBe(0);
+  });
+
+  it('keeps a permit that is in use, although another permit of its key is only kept by minHoldMs', async () => {
+    const { locks } = new TestCluster().process();
+    const mode = { limit: 2 };
+    await locks.run('a', { mode, minHoldMs: 5_000 }, () => undefined);
+    const inUse = await locks.acquire('a', { mode });
+    await locks[INTERNALS].prepareClose();
+    expect(inUse.held).toBe(true);
+  });
+
+  it('does not end minHoldMs early on a backend without leases', async () => {
+    const { clock } = new TestCluster();
+    const locks = new LockManager({ backend: new MemoryBackend({ clock }) }, { clock });
+    await locks.run('a', { minHoldMs: 5_000 }, () => undefined);
+    await locks[INTERNALS].prepareClose();
+    expect(await locks.tryAcquire('a')).toBeNull();
   });
 
   it('does not wait for the closed client, and lets the keys expire', async () => {

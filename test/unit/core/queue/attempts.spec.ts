@@ -97,6 +97,21 @@ it('limits the attempts of a backend that states no limit to 1,000, and names th
   expect(network.count('attempt')).toBe(1_000);
   expect(callers.at(-1)?.error).toBeInstanceOf(LockBackendError);
   expect(String(callers.at(-1)?.error)).toContain('overloaded');
+  expect(String(callers[0]?.error)).not.toContain('overloaded');
+});
+
+it('withdraws the claims of all callers that give up together, as many at a time as the backend takes', async () => {
+  const { world, network, locks } = managerOfTwo();
+  await holdAll(world);
+  const abort = new AbortController();
+  for (const key of KEYS) trackPromise(locks.acquire(key, { signal: abort.signal }));
+  await flushPromises();
+  network.fault = () => world.after(10);
+  abort.abort();
+  await flushPromises();
+  expect(network.count('withdraw')).toBe(2);
+  await world.clock.advance(20);
+  for (const key of KEYS) expect(await world.queueLength(key)).toBe(1);
 });
 
 it('needs no turn for a claim that no caller needs', async () => {

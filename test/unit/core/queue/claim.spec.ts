@@ -57,6 +57,13 @@ describe('a claim', () => {
     expect(claim.events).toEqual(['onGranted', 'onLost', 'onClosed', 'onLossHandled']);
   });
 
+  it('reports its close when it lapses, and not again when it is released', () => {
+    const claim = startClaim(new MemoryBackend(), '1');
+    claim.onLeaseExpired();
+    claim.release();
+    expect(claim.events).toEqual(['onGranted', 'onLost', 'onClosed', 'onLossHandled']);
+  });
+
   it('stops after a permanent error', () => {
     class RejectingBackend extends MemoryBackend {
       override claim(): BackendClaim {

@@ -346,6 +346,20 @@ describe('after drainMs', () => {
     return { world, other: other.locks, locks, network, holder };
   }
 
+  it('a permit that is in use is reported as overdue, but not one that only minHoldMs keeps', async () => {
+    const world = new TestCluster();
+    const { locks } = world.process({ drainMs: 100 });
+    const overdue: unknown[] = [];
+    locks[INTERNALS].addObserver({
+      onOverdue: (inUse) => overdue.push(...inUse.map(({ request }) => request.operation)),
+    });
+    const mode = { limit: 2 };
+    await locks.run('a', { mode, minHoldMs: 5_000, operation: 'ended' }, () => undefined);
+    await locks.acquire('a', { mode, operation: 'running' });
+    await Promise.all([locks.drain(), world.clock.advance(100)]);
+    expect(overdue).toEqual(['running']);
+  });
+
   it('locks are kept and renewed, and their signals do not abort', async () => {
     const { world, other, locks } = await startDraining();
     const byHand = await locks.acquire('by hand');
@@ -494,6 +508,18 @@ describe('closing a manager inside a body', () => {
 
 describe('a lock whose manager closes before minHoldMs is over', () => {
   const MIN_HOLD = 5_000;
+
+  it('repeats the last renewal after a failure if the key would otherwise expire too early', async () => {
+    const world = new TestCluster();
+    const { locks, network } = world.process({ drainMs: 0 });
+    // The grant comes with a short lease, as it does on a backend with sessions.
+    const claim = network.claim.bind(network);
+    network.claim = (request) => claim({ ...request, leaseMs: 1_000 });
+    network.fault = (call) => (call === 'renew' && network.count('renew') <= 2 ? 'not sent' : 'none');
+    await locks.run('a', { minHoldMs: 60_000 }, () => undefined);
+    await Promise.all([locks.close(), world.clock.advance(59_000)]);
+    expect(await world.queueLength('a')).toBe(1);
+  });
 
   it.each([
     { how: 'granted by a notification long after the attempt', local: false },

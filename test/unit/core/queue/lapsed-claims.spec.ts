@@ -1,6 +1,9 @@
 import { describe, expect, it } from '@jest/globals';
-import { type Lock, LockLostError, type RunOptions } from '../../../../lib/core/index.js';
+import { INTERNALS } from '../../../../lib/core/api/internals.js';
+import { type Lock, LockLostError, LockManager, type RunOptions } from '../../../../lib/core/index.js';
+import type { LockBackend } from '../../../../lib/entries/backend.js';
 import {
+  FaultyNetwork,
   getRetainedState,
   NO_RETAINED_STATE,
   TestCluster,
@@ -13,7 +16,7 @@ const LEASE = 1_000;
 /** Returns a process whose renewals reach the backend, although it gets no responses. So only it sees the lease end. */
 function setUp({ hasSessions = false, acceptsLateRenewals = false } = {}) {
   const world = new TestCluster();
-  const { locks, network } = world.process({ leaseMs: LEASE, drainMs: 0 });
+  const { locks, network, events } = world.process({ leaseMs: LEASE, drainMs: 0 });
   network.hasSessions = hasSessions;
   network.acceptsLateRenewals = acceptsLateRenewals;
   const other = world.process({ leaseMs: LEASE, waitMs: Infinity }).locks;
@@ -34,7 +37,8 @@ function setUp({ hasSessions = false, acceptsLateRenewals = false } = {}) {
     network.fault = () => 'none';
     expect(lock.signal.reason).toMatchObject({ reason: 'lease-expired' });
   };
-  return { clock: world.clock, locks, network, other, startBody, expireLease, dropQueue: () => world.dropQueue('a') };
+  const dropQueue = (): Promise<void> => world.dropQueue('a');
+  return { clock: world.clock, locks, network, events, other, startBody, expireLease, dropQueue };
 }
 
 function createDeferred<T>(): { promise: Promise<T>; resolve: (value: T) => void } {
@@ -100,6 +104,29 @@ describe.each([{ hasSessions: false }, { hasSessions: true }, { acceptsLateRenew
       expect(next.state).toBe('fulfilled');
     });
 
+    it('makes release return false for each of its readers', async () => {
+      const { locks, expireLease } = setUp(kind);
+      const readers = [await locks.acquire('a', { mode: 'shared' }), await locks.acquire('a', { mode: 'shared' })];
+      await expireLease(readers[0]!);
+      for (const reader of readers) expect(await reader.release()).toBe(false);
+    });
+
+    it('frees a key that only minHoldMs keeps locked', async () => {
+      const { clock, locks, network, other } = setUp(kind);
+      await locks.run('a', { minHoldMs: LEASE }, () => undefined);
+      network.fault = (call) => (call === 'renew' ? 'reply lost' : 'none');
+      await clock.advance(LEASE - 1);
+      expect(await other.tryAcquire('a')).not.toBeNull();
+    });
+
+    it('leaves nothing behind if a listener of the loss releases the lock at once', async () => {
+      const { locks, expireLease } = setUp(kind);
+      const lock = await locks.acquire('a');
+      lock[INTERNALS].onEnd(() => void lock.release());
+      await expireLease(lock);
+      expect(getRetainedState(locks)).toEqual(NO_RETAINED_STATE);
+    });
+
     it('hands the key on at maxHoldMs', async () => {
       const { clock, other, startBody, expireLease } = setUp(kind);
       const { lock } = await startBody({ maxHoldMs: 1.25 * LEASE });
@@ -125,6 +152,16 @@ describe.each([{ hasSessions: false }, { hasSessions: true }, { acceptsLateRenew
       await clock.advance(10);
       expect([closed.state, network.count('withdraw')]).toEqual(['fulfilled', 0]);
       expect(await other.tryAcquire('a')).toBeNull();
+    });
+
+    it('sends nothing to the closed backend if the body ends after the close', async () => {
+      const { clock, locks, network, startBody, expireLease } = setUp(kind);
+      const { lock, call, end } = await startBody();
+      await expireLease(lock);
+      await Promise.all([locks.close(), clock.advance(10)]);
+      end();
+      await clock.advance(0);
+      expect([call.error, network.count('withdraw')]).toEqual([expect.any(LockLostError), 0]);
     });
 
     it('sends no withdrawal if the close is the first to notice it', async () => {
@@ -163,6 +200,16 @@ describe('a lapsed claim on a backend that accepts late renewals', () => {
     expect([lock.held, await other.tryAcquire('a')]).toEqual([false, null]);
   });
 
+  it('is reported as kept once, and never as renewed', async () => {
+    const { clock, locks, events, startBody, expireLease } = setUp(kind);
+    const keptKeys: string[] = [];
+    locks[INTERNALS].addObserver({ onKeptAfterLoss: (key) => keptKeys.push(key) });
+    await expireLease((await startBody()).lock);
+    await clock.advance(5 * LEASE);
+    expect(keptKeys).toEqual(['a']);
+    expect(events.map(({ type }) => type)).not.toContain('renewed');
+  });
+
   it('is no longer renewed when the backend has lost it', async () => {
     const { clock, network, startBody, expireLease, dropQueue } = setUp(kind);
     await expireLease((await startBody()).lock);
@@ -190,6 +237,34 @@ describe('a lapsed claim on a backend that accepts late renewals', () => {
   });
 });
 
+describe('a lapsed claim on a backend that has only the required members', () => {
+  it('is left to expire, although its body still runs', async () => {
+    const { clock, memory, random } = new TestCluster();
+    const network = new FaultyNetwork(memory);
+    const backend: LockBackend = {
+      name: 'plain',
+      claim: (request) => {
+        const { attempt, renew, withdraw } = network.claim(request);
+        return { attempt, renew, withdraw };
+      },
+      records: memory.records,
+      inspect: (key) => memory.inspect(key),
+      list: () => memory.list(),
+      evict: (key, id) => memory.evict(key, id),
+    };
+    const locks = new LockManager({ backend, leaseMs: LEASE }, { clock, random });
+    const ended = createDeferred<void>();
+    const call = trackPromise(locks.run('a', () => ended.promise));
+    await flushPromises();
+    clock.stall(LEASE - 1);
+    await clock.advance(5 * LEASE);
+    expect([network.calls, await memory.inspect('a')]).toEqual([['attempt'], []]);
+    ended.resolve();
+    await flushPromises();
+    expect(call.error).toMatchObject({ reason: 'lease-expired' });
+  });
+});
+
 describe('a renewal that is answered after the end of the lease', () => {
   it('withdraws nothing, even if the backend reports the claim as lost', async () => {
     const { clock, network, startBody, dropQueue } = setUp();
@@ -207,6 +282,14 @@ describe('a renewal that is answered after the end of the lease', () => {
 });
 
 describe('a lost lock that nobody releases', () => {
+  it('gets an expiry at the close if it would live as long as a session, which may stay open', async () => {
+    const { locks, network, expireLease } = setUp({ hasSessions: true });
+    await expireLease(await locks.acquire('a'));
+    network.calls.length = 0;
+    await locks.close();
+    expect(network.calls).toEqual(['renew']);
+  });
+
   it.each([{}, { acceptsLateRenewals: true }])('is no longer renewed, and leaves nothing behind (%j)', async (kind) => {
     const { clock, locks, network, expireLease } = setUp(kind);
     await expireLease(await locks.acquire('a'));

@@ -21,6 +21,17 @@ describe('a held lock', () => {
     expect(lock.held).toBe(false);
   });
 
+  it('counts its lease from an earlier heartbeat if the grant relies on that', async () => {
+    const world = new TestCluster();
+    const { locks, network } = world.process({ leaseMs: LEASE });
+    const claim = network.claim.bind(network);
+    network.claim = (request) => ({
+      ...claim(request),
+      attempt: () => ({ held: true, sequence: 1n, leaseMs: LEASE, leaseAgeMs: 300 }),
+    });
+    expect((await locks.acquire('a')).remainingMs).toBe(LEASE - MARGIN - 300);
+  });
+
   it('is lost at its deadline by a timer, even while a renewal hangs, and before the backend grants the next claim', async () => {
     const world = new TestCluster();
     const { locks, network, events } = world.process({ leaseMs: LEASE });
@@ -135,6 +146,8 @@ describe('a held lock', () => {
 
   it('repeats a failed withdrawal for two leases, because a claim may outlive one, and no longer', async () => {
     const world = new TestCluster();
+    // The two leases count from the release, however long the process has been running.
+    world.clock.stall(3_600_000);
     const { locks, network } = world.process({ leaseMs: 5_000 });
     const lock = await locks.acquire('a');
     network.fault = (call) => (call === 'withdraw' ? 'not sent' : 'none');

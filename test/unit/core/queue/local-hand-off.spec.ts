@@ -1,5 +1,11 @@
 import { describe, expect, it } from '@jest/globals';
-import { trackPromise, type ClusterProcess, TestCluster } from '../../../support/backends/test-cluster.js';
+import {
+  type ClusterProcess,
+  getRetainedState,
+  NO_RETAINED_STATE,
+  TestCluster,
+  trackPromise,
+} from '../../../support/backends/test-cluster.js';
 import { flushPromises } from '../../../support/time/virtual-clock.js';
 
 /** Starts a call for each name, which holds the key for 10 ms. Returns the names in the order of the grants. */
@@ -25,7 +31,10 @@ describe('local hand-off', () => {
     expect(await servedInOrder(world, callers)).toEqual(callers.map(([name]) => name));
     expect(process.network.count('attempt')).toBe(2);
     expect(process.network.count('withdraw')).toBe(2);
-    expect(process.events.filter(({ type }) => type === 'handed-off')).toHaveLength(4);
+    const grants = process.events
+      .map(({ type }) => type)
+      .filter((type) => type === 'acquired' || type === 'handed-off');
+    expect(grants).toEqual(['acquired', 'handed-off', 'handed-off', 'acquired', 'handed-off', 'handed-off']);
   });
 
   it.each([false, true])(
@@ -63,6 +72,46 @@ describe('local hand-off', () => {
     expect(patient.state).toBe('fulfilled');
     expect(later.state).toBe('pending');
     expect(two.network.count('withdraw')).toBe(0);
+    await patient.value!.release();
+    await flushPromises();
+    expect([later.state, getRetainedState(two.locks)]).toEqual(['fulfilled', NO_RETAINED_STATE]);
+  });
+
+  it('does not pass the claim of a reader that gives up to a writer', async () => {
+    const world = new TestCluster();
+    const [one, two, three] = [world.process(), world.process(), world.process()];
+    const lock = await one.locks.acquire('a');
+    const otherReader = three.locks.acquire('a', { mode: 'shared' });
+    trackPromise(two.locks.acquire('a', { mode: 'shared', waitMs: 100 }));
+    const writer = trackPromise(two.locks.acquire('a'));
+    await world.clock.advance(100);
+    await lock.release();
+    await flushPromises();
+    expect([(await otherReader).held, writer.state]).toEqual([true, 'pending']);
+  });
+
+  it.each(['exclusive', { limit: 2 }] as const)('lets no caller with the mode %j join a reader', async (mode) => {
+    const { locks } = new TestCluster().process();
+    await locks.acquire('a', { mode: 'shared' });
+    expect(await locks.tryAcquire('a', { mode })).toBeNull();
+  });
+
+  it('gives each reader a claim of its own with maxLocalHandOffs: 0', async () => {
+    const world = new TestCluster();
+    const { locks } = world.process({ maxLocalHandOffs: 0 });
+    for (let readers = 0; readers < 2; readers += 1) await locks.acquire('a', { mode: 'shared' });
+    expect(await world.queueLength('a')).toBe(2);
+  });
+
+  it('passes on no permit of a semaphore, whose token would be below that of a later holder', async () => {
+    const world = new TestCluster();
+    const { locks } = world.process();
+    const mode = { limit: 2 };
+    const [first, second] = [await locks.acquire('a', { mode }), await locks.acquire('a', { mode })];
+    const third = locks.acquire('a', { mode });
+    await first.release();
+    await world.clock.advance(10);
+    expect((await third).fencingToken).toBeGreaterThan(second.fencingToken);
   });
 
   it('passes neither an exclusive claim to a reader, nor a claim to a caller with a longer lease', async () => {

@@ -76,6 +76,65 @@ describe('the callers of one key in a process', () => {
     expect(next.value).toBe('ran');
   });
 
+  it('are refused at the end of waitMs, without a request, if a holder of their process excludes them', async () => {
+    const world = new TestCluster();
+    const { locks, network } = world.process();
+    await locks.acquire('a');
+    const waiter = trackPromise(locks.acquire('a', { waitMs: 10 }));
+    await world.clock.advance(10);
+    expect([waiter.error, network.calls]).toEqual([expect.any(LockNotAcquiredError), ['attempt']]);
+  });
+
+  it('are refused if their last attempt is granted beside a body whose claim the backend has lost', async () => {
+    const world = new TestCluster();
+    const { locks, network } = world.process({ maxLocalHandOffs: 0 });
+    network.notifications = false;
+    trackPromise(locks.run('a', () => world.after(LEASE)));
+    const waiter = trackPromise(locks.acquire('a', { waitMs: 100 }));
+    await flushPromises();
+    await world.dropQueue('a');
+    await world.clock.advance(100);
+    expect([waiter.error, await world.queueLength('a')]).toEqual([expect.any(LockNotAcquiredError), 0]);
+  });
+
+  it('are still known to the shutdown after the late release of a lock that was lost earlier', async () => {
+    const world = new TestCluster();
+    const { locks } = world.process({ leaseMs: LEASE });
+    const lost = await locks.acquire('a');
+    world.clock.stall(2 * LEASE);
+    const lock = await locks.acquire('a');
+    await lost.release();
+    await locks.close();
+    expect(lock.signal.reason).toMatchObject({ reason: 'closed' });
+  });
+
+  it('learn how many are ahead of them, and are reported as queued once', async () => {
+    const world = new TestCluster();
+    const [{ locks, events }, other] = [world.process({ leaseMs: LEASE }), world.process({ maxLocalHandOffs: 0 })];
+    await other.locks.acquire('a');
+    trackPromise(other.locks.acquire('a', { waitMs: Infinity }));
+    await flushPromises();
+    const calls = [3 * LEASE, 10].map((waitMs) => trackPromise(locks.acquire('a', { waitMs })));
+    await world.clock.advance(3 * LEASE);
+    expect(calls.map(({ error }) => error)).toMatchObject([{ ahead: 2 }, { ahead: 1 }]);
+    expect(events.filter(({ type }) => type === 'queued')).toHaveLength(2);
+  });
+
+  it('are not reported as queued if they can share the key at once', async () => {
+    const { locks, events } = new TestCluster().process();
+    for (let holders = 0; holders < 2; holders += 1) await locks.acquire('a', { mode: { limit: 2 } });
+    await flushPromises();
+    expect(events.map(({ type }) => type)).toEqual(['acquired', 'acquired']);
+  });
+
+  it('are counted by the error of a single try, and by inspect', async () => {
+    const { locks } = new TestCluster().process();
+    await locks.acquire('a');
+    for (let waiters = 0; waiters < 2; waiters += 1) trackPromise(locks.acquire('a'));
+    await expect(locks.acquire('a', { waitMs: 0 })).rejects.toMatchObject({ ahead: 3 });
+    expect(await locks.inspect('a')).toMatchObject({ holders: [{ callersBehind: 2 }] });
+  });
+
   it('join the queue of the backend when the time for hand-offs is over', async () => {
     const world = new TestCluster();
     const [one, two] = [world.process(), world.process()];

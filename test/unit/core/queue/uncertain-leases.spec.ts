@@ -2,6 +2,7 @@ import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { type Clock } from '../../../../lib/utils/clock.js';
 import { isLockError, LockManager } from '../../../../lib/core/index.js';
 import {
+  type Fault,
   type FaultyNetwork,
   trackPromise,
   type ClusterProcess,
@@ -162,20 +163,42 @@ describe('renewals that fail', () => {
     expect(lock.held).toBe(true);
     expect(lock.signal.aborted).toBe(false);
   });
+});
 
-  it('prevent a hand-off, so that the next caller gets a claim of its own', async () => {
+describe('a claim that was granted a moment ago', () => {
+  /** The first renewal of this lease is due after 40 ms, which is within the time for hand-offs. */
+  const leaseMs = 120;
+  const troubles: [string, (world: TestCluster, network: FaultyNetwork) => Promise<void> | void][] = [
+    ['a renewal is in flight', (world, network) => renewWith('hangs', world, network)],
+    ['a renewal has failed', (world, network) => renewWith('not sent', world, network)],
+    ['the wall clock has jumped', ({ clock }) => clock.suspend(LEASE)],
+  ];
+
+  async function renewWith(fault: Fault, { clock }: TestCluster, network: FaultyNetwork): Promise<void> {
+    network.fault = (call) => (call === 'renew' ? fault : 'none');
+    await clock.advance(40);
+    expect(network.count('renew')).toBe(1);
+  }
+
+  it.each(troubles)('is not handed to the next caller if %s', async (_trouble, causeTrouble) => {
     const world = new TestCluster();
-    const { locks, network } = world.process({ leaseMs: LEASE });
+    const { locks, network, events } = world.process({ leaseMs });
     const first = await locks.acquire('a');
     const second = trackPromise(locks.acquire('a'));
-    await flushPromises();
-    network.fault = (call) => (call === 'renew' ? 'not sent' : 'none');
-    await world.clock.advance(0.98 * LEASE);
-    expect(first.held).toBe(true);
-    await first.release();
-    await flushPromises();
-    expect(second.value?.held).toBe(true);
-    expect(second.value!.fencingToken >> 10n).toBeGreaterThan(first.fencingToken >> 10n);
+    await causeTrouble(world, network);
+    void first.release();
+    await world.clock.advance(2 * leaseMs);
+    expect(second.value?.fencingToken).toBeGreaterThan(first.fencingToken);
+    expect(events.map(({ type }) => type)).not.toContain('handed-off');
+  });
+
+  it.each(troubles)('is not shared with the next reader if %s', async (_trouble, causeTrouble) => {
+    const world = new TestCluster();
+    const { locks, network } = world.process({ leaseMs });
+    await locks.acquire('a', { mode: 'shared' });
+    await causeTrouble(world, network);
+    await locks.acquire('a', { mode: 'shared' });
+    expect(await world.queueLength('a')).toBe(2);
   });
 });
 
@@ -223,6 +246,21 @@ describe('a lease that ends between two statements', () => {
       await locks.close();
     },
   );
+
+  it('does not keep a caller whose signal aborts waiting for the backend to confirm it', async () => {
+    const world = new TestCluster();
+    const { locks, network } = world.process();
+    network.fault = (call) => (call === 'renew' ? 'hangs' : world.after(10));
+    const abort = new AbortController();
+    const call = trackPromise(locks.run('a', { signal: abort.signal }, () => 'ran'));
+    await flushPromises();
+    world.clock.suspend(LEASE);
+    await world.clock.advance(10);
+    expect([call.state, network.count('renew')]).toEqual(['pending', 1]);
+    abort.abort(new Error('gone'));
+    await flushPromises();
+    expect(call.error).toBe(abort.signal.reason);
+  });
 
   it.each(['a', ['a', 'b']])('lets a call fail if the backend is silent about it: %j', async (keys) => {
     const world = new TestCluster();
