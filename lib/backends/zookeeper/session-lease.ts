@@ -20,7 +20,7 @@ export const HEARTBEATS_PER_TIMEOUT = 16;
  *
  * A lease lasts half a timeout, and is granted only while the last confirmed heartbeat is less than 7/16 of a timeout
  * old. Ages are measured with `uptime`, which advances during a suspend and cannot be set. The monotonic clock and the
- * wall clock both miss a suspend if the wall clock is set back right after the suspend (simulation seed 70045038).
+ * wall clock both miss a suspend if the wall clock is set back right after the suspend.
  */
 export class SessionLease {
   /** The monotonic time of the last response to a heartbeat. Initially, the time at which this object was created. */

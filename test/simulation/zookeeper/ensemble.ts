@@ -122,6 +122,18 @@ export class Ensemble {
     this.propose({ kind: 'set counter', path, counter });
   }
 
+  /** Returns the names of the claims' nodes by the path of their queue. Without a leader, there are none. */
+  listQueues(): ReadonlyMap<string, readonly string[]> {
+    const { leader, proposedTree } = this;
+    const paths = leader === undefined ? [] : proposedTree.ephemerals().map(getParentPath);
+    return new Map(paths.map((path) => [path, proposedTree.children(path)]));
+  }
+
+  /** Deletes a node, as a client of an operator does. */
+  remove(path: string): void {
+    this.propose({ kind: 'remove', path });
+  }
+
   /** Extends a session by its timeout from now on, rounded up to the next tick. */
   touch(session: string): void {
     const tracked = this.tracked.get(session);

@@ -66,6 +66,8 @@ describe('a queue on ZooKeeper', () => {
     expect(inferSequence(before, { ...after, cversion: 11, numChildren: 1 })).toBe(undefined);
     // Another claim has joined.
     expect(inferSequence(before, { ...after, cversion: 11, numChildren: 3 })).toBe(undefined);
+    // Another claim has joined and left.
+    expect(inferSequence(before, { ...after, cversion: 12 })).toBe(undefined);
     // The queue was deleted and created again.
     expect(inferSequence({ ...before, czxid: 0 }, after)).toBe(undefined);
     // The claim was sent with the creation of its queue, but the queue existed and had been used.

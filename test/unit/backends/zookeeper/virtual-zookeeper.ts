@@ -2,12 +2,29 @@ import { type ZooKeeperBackend } from '../../../../lib/entries/zookeeper.js';
 import { SeededRandom } from '../../../simulation/kernel/seeded-random.js';
 import { Ensemble, type Timeline } from '../../../simulation/zookeeper/ensemble.js';
 import { createSimulatedBackend } from '../../../simulation/zookeeper/simulated-backend.js';
+import type { NetworkLink } from '../../../simulation/zookeeper/wire.js';
 import { IdleClock } from '../../../support/time/idle-clock.js';
 import { createRepeatableRandom } from '../../../support/time/repeatable-random.js';
 
 export const SESSION_MS = 4_000;
 
-/** A simulated ensemble in virtual time. It does not delete empty queues by itself. */
+/** The machine of a client, whose network and clocks a test can change. */
+export class Host {
+  /** The faults of its next messages to a server. */
+  readonly faults: ('request lost' | 'not sent' | 'reply lost' | 'never answered' | undefined)[] = [];
+  /** How long its event loop has been blocked in all. Its timers are late by that time. */
+  blockedMs = 0;
+  /** How long it has been suspended in all. Only its uptime shows that, as if its wall clock had been set back. */
+  suspendedMs = 0;
+
+  /** @param servers The servers that it can reach. Server 0 is the first leader. */
+  constructor(public servers: readonly number[] = [0, 1, 2]) {}
+}
+
+/**
+ * A simulated ensemble whose time passes by itself whenever all code waits. It does not delete empty queues.
+ * To step in at one request, spy on a method of `ZooKeeperClient`. Call `stop` after each test.
+ */
 export class VirtualZooKeeper {
   /** Whether messages between clients and servers are lost. */
   isCut = false;
@@ -15,8 +32,9 @@ export class VirtualZooKeeper {
   sentCount = 0;
   readonly clock = new IdleClock();
   readonly random = createRepeatableRandom();
+  private readonly backends: ZooKeeperBackend[] = [];
   private readonly timeline = createTimeline(this.clock);
-  private readonly ensemble = new Ensemble({
+  readonly ensemble = new Ensemble({
     timeline: this.timeline,
     rng: new SeededRandom(1),
     tickMs: SESSION_MS / 5,
@@ -54,19 +72,29 @@ export class VirtualZooKeeper {
   }
 
   /** Returns a client with a session of its own, as another process has. */
-  connect(): ZooKeeperBackend {
-    const way = {
-      timeline: this.timeline,
-      clock: this.clock,
+  connect(host = new Host()): ZooKeeperBackend {
+    const { clock, ensemble, random, timeline } = this;
+    const link: NetworkLink = {
+      timeline,
+      clock: {
+        now: () => clock.now() + host.blockedMs,
+        wall: () => clock.wall() + host.blockedMs,
+        uptime: () => clock.uptime() + host.blockedMs + host.suspendedMs,
+        setTimeout: (callback, delayMs) => clock.setTimeout(callback, delayMs),
+        setImmediate: (callback) => clock.setImmediate(callback),
+      },
       planRequest: () => {
         this.sentCount += 1;
-        return { delayMs: 0 };
+        return { delayMs: 0, fault: host.faults.shift() };
       },
       getResponseDelayMs: () => 0,
-      canReach: () => !this.isCut,
-      whenAwake: (work: () => void) => work(),
+      canReach: ({ index }) => !this.isCut && host.servers.includes(index),
+      whenAwake: (work) => work(),
     };
-    return createSimulatedBackend(this.ensemble, way, { sessionMs: SESSION_MS, random: this.random });
+    const pickServer = (): number => (host.servers.length === 3 ? random.fraction() : host.servers[0]! / 3);
+    const backend = createSimulatedBackend(ensemble, link, { sessionMs: SESSION_MS, random: { fraction: pickServer } });
+    this.backends.push(backend);
+    return backend;
   }
 
   /** Passes virtual time. */
@@ -75,10 +103,11 @@ export class VirtualZooKeeper {
   }
 
   /**
-   * Waits until the sessions of all closed clients have ended. Timers of the simulation that run after the tests would
-   * keep the process of Jest from exiting.
+   * Closes all clients, and waits until their sessions have ended. Timers of the simulation that run after the tests
+   * would keep the process of Jest from exiting.
    */
   async stop(): Promise<void> {
+    await Promise.all(this.backends.map((backend) => backend.close()));
     await this.sleep(3 * SESSION_MS);
   }
 }
