@@ -12,14 +12,23 @@ const LAST_SEED = 200;
 const LAST_SEED_WITH_RESERVATIONS = 250;
 /** Seeds per test. Jest reports an unhandled rejection with the name of its test, and not with the seed. */
 const SEEDS_PER_TEST = 100;
-/** Other seeds that once broke a promise, because of a mistake in the product or in the simulation. */
-const REGRESSION_SEEDS: Readonly<Record<string, readonly number[]>> = {
-  cas: [52_004_559, 84_026_939, 84_033_527, 84_043_654, 84_065_138, 300_002_420],
-  memory: [300_003_012],
-  redis: [10_013_635, 30_069_364, 50_005_595, 71_016_846, 125_002_180, 400_009_437],
-  'redis-reservations': [926_004_852],
-  'redis-standby': [430, 9_636, 926_000_638],
-  zookeeper: [12_453, 40_013_125, 70_045_038, 71_049_577, 82_035_776, 300_000_304],
+/**
+ * Seeds for which the simulation once reported a correct run as wrong. Each comment names the rule that it lacked. A
+ * bug of the package gets a direct spec instead, because any change of the timing can send a seed another way.
+ */
+const FALSE_ALARM_SEEDS: Readonly<Record<string, readonly number[]>> = {
+  redis: [
+    // If a process loses all its notifications, each of its hand-offs takes a lease.
+    101_309_500,
+    // A lapsed claim may be renewed in the step in which its body ends.
+    125_002_180,
+  ],
+  'redis-standby': [
+    // A call is refused after a forced release.
+    430, 9_636,
+    // `maxHoldMs` counts from the grant, and not from the start of the body.
+    926_000_638,
+  ],
 };
 
 /** Defines tests that simulate enough seeds of a family for every fault to occur. */
@@ -28,10 +37,8 @@ export function describeSimulation(family: Family): void {
     const total = new RunStatistics();
     testSeeds(family, 1, family.reservations === undefined ? LAST_SEED : LAST_SEED_WITH_RESERVATIONS, total);
 
-    it('keeps every promise for seeds that once broke one', async () => {
-      for (const seed of REGRESSION_SEEDS[family.name] ?? [])
-        await expectNoViolations(seed, family, new RunStatistics());
-    });
+    for (const seed of FALSE_ALARM_SEEDS[family.name] ?? [])
+      it(`raises no false alarm for seed ${seed}`, () => expectNoViolations(seed, family, new RunStatistics()));
 
     it('repeats every step of a run with the same seed', async () => {
       const hashes = new Set<string>();

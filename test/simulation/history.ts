@@ -166,6 +166,8 @@ interface EventDetails {
   readonly renewalExecuted: { readonly claim: string; readonly wasAlive: boolean; readonly isAlive: boolean };
   /** The store has removed a claim by force. */
   readonly evicted: { readonly claim: string; readonly key: string; readonly sequence: bigint };
+  /** The store has removed a waiting claim by force, which must never be granted. */
+  readonly waiterEvicted: { readonly claim: string };
   /** A lock manager begins to close, and has closed its backend. */
   readonly closing: { readonly process: string };
   readonly closed: { readonly process: string };

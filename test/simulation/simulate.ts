@@ -219,7 +219,7 @@ class SimulationRun {
   private async waitUntilQuiet(withinMs: number): Promise<void> {
     const quiet = (): boolean => this.open.size === 0 && this.processes.every(({ locks }) => isQuiet(locks));
     await this.advance(withinMs, quiet);
-    // If a process loses all its notifications, each of its hand-offs takes a lease (seed 101309500 on Redis).
+    // If a process loses all its notifications, each of its hand-offs takes a lease.
     const isLosingMessages = filterEvents(this.history.entries, 'fault').some(
       ({ fault, at }) => fault === 'message lost' && at > this.simulation.time - withinMs / 4,
     );

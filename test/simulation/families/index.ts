@@ -4,7 +4,7 @@ import { createDeploymentsFamily } from './deployments.family.js';
 import { type Family } from './family.js';
 import { createMemoryFamily, createMemoryReservationsFamily } from './memory.family.js';
 import { createRedisFamily, createRedisReservationsFamily, createRedisStandbyFamily } from './redis.family.js';
-import { createZooKeeperFamily } from './zookeeper.family.js';
+import { createZooKeeperEvictionsFamily, createZooKeeperFamily } from './zookeeper.family.js';
 
 const lockFamilies = [createMemoryFamily(), createCasFamily(), createRedisFamily(), createZooKeeperFamily()];
 
@@ -18,4 +18,5 @@ export const families: readonly Family[] = [
   createCasReservationsFamily(),
   createRedisReservationsFamily(),
   createRedisStandbyFamily(),
+  createZooKeeperEvictionsFamily(),
 ];

@@ -1,3 +1,5 @@
+import { parseQueue } from '../../../lib/backends/zookeeper/node-names.js';
+import { countHolders } from '../../../lib/core/contract/lock-mode.js';
 import { type LockBackend } from '../../../lib/entries/backend.js';
 import { createSimulatedBackend } from '../zookeeper/simulated-backend.js';
 import { Ensemble } from '../zookeeper/ensemble.js';
@@ -37,6 +39,21 @@ export function createZooKeeperFamily(): Family {
     leasesMs: [SESSION_MS / 2],
     pace: 4,
     open: (context) => new SimulatedZooKeeper(context),
+  };
+}
+
+/** The ZooKeeper family in which waiting claims are also released by force. No oracle excuses their grants. */
+export function createZooKeeperEvictionsFamily(): Family {
+  const family = createZooKeeperFamily();
+  return {
+    ...family,
+    name: 'zookeeper-evictions',
+    faults: [...family.faults, 'forced release'],
+    open: (context) => {
+      const store = new SimulatedZooKeeper(context);
+      store.evictWaiters();
+      return store;
+    },
   };
 }
 
@@ -96,6 +113,18 @@ class SimulatedZooKeeper implements Store {
     simulation.at(simulation.time + SESSION_MS * rng.oneOf(0.3, 1, 3), () => this.injectFault());
   }
 
+  /** Deletes the node of a waiting claim now and then, until the faults end. */
+  evictWaiters(): void {
+    const { rng, history, simulation, faultyUntil } = this.context;
+    if (simulation.time >= faultyUntil) return;
+    simulation.at(simulation.time + rng.fraction() * SESSION_MS, () => this.evictWaiters());
+    const [waiter] = rng.shuffle([...this.ensemble.listQueues()].flatMap(findWaiters));
+    if (waiter === undefined) return;
+    this.ensemble.remove(waiter.path);
+    history.record('fault', { fault: 'forced release' });
+    history.record('waiterEvicted', { claim: waiter.id });
+  }
+
   countLeftovers(): number {
     return this.ensemble.countLeftovers();
   }
@@ -131,4 +160,13 @@ class SimulatedZooKeeper implements Store {
     if (member.isLeader) ensemble.elect({ downMs: 100, silently: false, deposedMs: tickMs * rng.oneOf(0.1, 0.5, 1) });
     else ensemble.cutOff(member, forMs);
   }
+}
+
+/** Returns the waiting claims of a queue. It leaves out a claim with two nodes, which does not wait for itself. */
+function findWaiters([queuePath, names]: readonly [string, readonly string[]]): { id: string; path: string }[] {
+  const queue = parseQueue(names);
+  return queue
+    .slice(countHolders(queue))
+    .filter(({ id }) => queue.filter((claim) => claim.id === id).length === 1)
+    .map(({ id, name }) => ({ id, path: `${queuePath}/${name}` }));
 }

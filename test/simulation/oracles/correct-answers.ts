@@ -19,9 +19,13 @@ export const correctAnswers: Oracle = {
       );
     };
     const evicted = new Set(filterEvents(history, 'evicted').map(({ claim }) => claim));
-    const evictionReports = filterEvents(history, 'responded').filter(
-      ({ claim, wasPresent }) => evicted.has(claim) && wasPresent === false,
-    );
+    const evictedWaiters = new Set(filterEvents(history, 'waiterEvicted').map(({ claim }) => claim));
+    const evictionReports = [
+      ...filterEvents(history, 'responded').filter(
+        ({ claim, wasPresent }) => evicted.has(claim) && wasPresent === false,
+      ),
+      ...filterEvents(history, 'failed').filter(({ claim }) => evictedWaiters.has(claim)),
+    ];
     // A call is refused if it learns, before its code begins, that one of its keys was released by force.
     const wasForced = ({ caller, at }: Entry<'refused'>): boolean => {
       const { process, keys, at: from } = byCaller.get(caller)!;

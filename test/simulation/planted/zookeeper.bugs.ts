@@ -2,7 +2,7 @@ import { type ClaimStatus } from '../../../lib/core/contract/lock-backend.interf
 import { ZooKeeperClaim } from '../../../lib/backends/zookeeper/zookeeper-claim.js';
 import { ZooKeeperNode } from '../../../lib/backends/zookeeper/zookeeper-node.js';
 import { type Queue, parseClaimName } from '../../../lib/backends/zookeeper/node-names.js';
-import { createZooKeeperFamily } from '../families/zookeeper.family.js';
+import { createZooKeeperEvictionsFamily, createZooKeeperFamily } from '../families/zookeeper.family.js';
 import { type PlantedBug, replaceMethod } from './planted-bug.js';
 
 const family = createZooKeeperFamily();
@@ -34,6 +34,19 @@ export const zooKeeperBugs: readonly PlantedBug[] = [
           node.createdName ??= (await node.readQueue((client) => client.sync())).find(
             ({ id }) => id === node.spec.id,
           )?.name;
+        };
+      }),
+  },
+  {
+    name: 'ZooKeeper: an evicted waiter is granted the key, because no claim is ahead of a node that is gone',
+    caughtBy: 'mutual exclusion',
+    family: createZooKeeperEvictionsFamily(),
+    plant: () =>
+      replaceMethod(ZooKeeperNode.prototype, 'enqueue', (original) => {
+        return async function (this: never, ...args: never[]) {
+          const position = await original.call(this, ...args);
+          const { createdName: name, creationZxid: sequence = 0n } = exposePrivate<PrivateNode>(this);
+          return position ?? { name, sequence, queue: [], ahead: -1 };
         };
       }),
   },
@@ -73,6 +86,7 @@ interface PrivateNode {
   readonly spec: { readonly id: string };
   isExistenceUnknown: boolean;
   createdName: string | undefined;
+  readonly creationZxid: bigint | undefined;
   readQueue(barrier: (client: { sync(): unknown }) => unknown): Promise<Queue>;
 }
 
