@@ -117,7 +117,8 @@ export interface LockManagerOptions {
   /**
    * The name of the application, which `inspect` and the dashboard show for this process. By default, LockModule takes
    * it from the package.json nearest to the entry script, or else to the working directory. Without such a file or
-   * without LockModule, the default is the value of `npm_package_name`.
+   * without LockModule, the default is the value of `npm_package_name`. Set it in a monorepo with only one
+   * package.json, or nothing warns if two applications have a job with the same key.
    */
   readonly application?: string | undefined;
   /**

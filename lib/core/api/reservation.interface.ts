@@ -89,7 +89,10 @@ export interface Reservation {
   readonly fencingToken: bigint;
   /** A text that identifies this reservation in any process. It never matches a later reservation of the same owner. */
   readonly handle: string;
-  /** Converts the date and the token to strings, so that a controller can return the reservation. */
+  /**
+   * Converts the date and the token to strings, so that a controller can return the reservation.
+   * `ClassSerializerInterceptor` does not call this method, so behind it, return the fields that the client needs.
+   */
   toJSON(): { key: string; owner: string; expiresAt: string; fencingToken: string; handle: string };
 }
 

@@ -378,6 +378,7 @@ describe('a job', () => {
     cluster.start(1, { clockErrorMs: 0, application: 'billing' });
     await pass(10 * SECOND);
     expect(cluster.warnings).toEqual([expect.stringContaining('`job` of billing shares its ticks with a job of shop')]);
+    expect(cluster.warnings[0]).toContain('on purpose, set the option `application` of LockModule to the same name');
   });
 
   it('does not count as crashed while it blocks for 25 s, although another clock is ahead', async () => {

@@ -2,8 +2,13 @@ import type { TickOutcome } from '../../../core/api/lock-event.interface.js';
 import { formatDuration } from '../../../errors/messages.js';
 
 /** What to do about two jobs that have the same name by accident. */
-export const SHARED_NAME_REMEDY =
+const SHARED_NAME_REMEDY =
   'If these are different jobs, give one of them another key, or give each application its own prefix in the backend.';
+
+/** What to do about a job that runs in several applications. Used by the log and the lock dashboard. */
+export const SHARED_JOB_REMEDY =
+  `${SHARED_NAME_REMEDY} If the applications share the job on purpose, set the option \`application\` of LockModule ` +
+  'to the same name in all of them.';
 
 /** What to do about a run that keeps causing skips. Used by the log and the lock dashboard. */
 export const HANGING_RUN_REMEDY =
@@ -73,7 +78,7 @@ export function describeOverdueTick(job: string, tick: string): string {
 export function describeOtherApplication(job: string, own: string, other: string): string {
   return (
     `\`${job}\` of ${own} shares its ticks with a job of ${other}, so each tick runs in only one of the two ` +
-    `applications. ${SHARED_NAME_REMEDY}`
+    `applications. ${SHARED_JOB_REMEDY}`
   );
 }
 

@@ -5,7 +5,7 @@ import {
   describeOutcome,
   describeScheduleConflict,
   HANGING_RUN_REMEDY,
-  SHARED_NAME_REMEDY,
+  SHARED_JOB_REMEDY,
 } from '../../../jobs/records/job.messages.js';
 import { escapeText, formatAsCode, formatProcessName, formatTickTime } from '../format.js';
 import { isOverdue, type JobSnapshot, type RunSnapshot } from '../job-runs.js';
@@ -126,7 +126,7 @@ export function detectSharedJobs({ jobs, now }: Snapshot): readonly Problem[] {
     const names = escapeText(applications.join(' and '));
     const title = `Several applications share the ticks of ${formatAsCode(job)}`;
     const sentence = `The applications ${names} share the ticks of ${formatAsCode(job)}.`;
-    const remedy = `Each tick runs in only one of them. ${SHARED_NAME_REMEDY}`;
+    const remedy = `Each tick runs in only one of them. ${SHARED_JOB_REMEDY}`;
     return { kind: 'shared-job', severity: 'warning', job, title, sentence, remedy };
   });
 }

@@ -444,6 +444,13 @@ describe('the diagnosis', () => {
     ]);
   });
 
+  it('tells applications that share a job on purpose how to say so', () => {
+    const jobs = [job([run(25, 'completed'), run(24, 'completed', blog), run(23, 'completed')])];
+    expect(diagnose({ ...calm, jobs })).toMatchObject([
+      { kind: 'shared-job', remedy: expect.stringContaining('on purpose, set the option `application`') },
+    ]);
+  });
+
   it('offers the key of a job only if the run that causes the skips holds it', () => {
     const diagnoseSkips = (claim: string): unknown =>
       diagnose({ ...calm, queues: [queue('import', { claim, waiters: 0, waitingMs: 0 })], skips: skipping(180_000) });
