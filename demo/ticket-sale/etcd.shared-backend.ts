@@ -3,10 +3,9 @@ import { type SharedBackend } from './shared-backend.js';
 import { findFreePort, startLocalServer } from './local-server.js';
 
 const etcd: SharedBackend = {
-  async start() {
-    const { ETCD_URL: address } = process.env;
-    if (address) return { address, stop: async () => undefined };
-    const advice = 'install etcd (Debian: apt-get install etcd-server), or set ETCD_URL to one that runs';
+  hasServer: true,
+  start() {
+    const advice = 'install etcd (Debian: apt-get install etcd-server), or name one that runs with --url';
     return startLocalServer(advice, async (port, folder) => {
       const url = `http://127.0.0.1:${port}`;
       const peer = `http://127.0.0.1:${await findFreePort()}`;

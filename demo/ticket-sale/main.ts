@@ -11,12 +11,22 @@ import { type Outcome, type LoadTest, runLoadTest } from './load-test.js';
 const USAGE = `npm start               500 buyers rush for 100 seats, first without the lock and then with it
 npm start -- --serve    keeps the application running under a gentle load, with a page that shows its locks
 npm start -- --backend redis --processes 4
-                        the same sale by several processes, with locks on a server that is started for the run, or on the
-                        one at REDIS_URL, ZOOKEEPER_CONNECT, DATABASE_URL, MYSQL_URL or ETCD_URL. With shared-memory, threads are
-                        used instead of processes. Backends: memory (one process), ${listSharedBackends().join(', ')}`;
+                        the same sale by several processes, with locks on a server that is started for the run.
+                        With shared-memory, threads are used instead of processes.
+                        Backends: memory (one process), ${listSharedBackends().join(', ')}
+npm start -- --backend redis --url redis://localhost:6379
+                        the same, with locks on a server that is already running. The demo leaves its keys there
+                        under the prefix ticket-sale, or in the table ticket_sale_locks`;
 
-const { serve, backend, processes } = readArguments();
-const { urls, close } = backend === 'memory' ? await startSale() : await startProcesses(backend, processes);
+interface Arguments {
+  readonly serve: boolean;
+  readonly backend: string;
+  readonly processes: number;
+  readonly url: string | undefined;
+}
+
+const { serve, backend, processes, url: serverUrl } = await readArguments();
+const { urls, close } = backend === 'memory' ? await startSale() : await startProcesses(backend, processes, serverUrl);
 try {
   if (processes > 1) {
     const { threads } = await loadSharedBackend(backend);
@@ -28,22 +38,26 @@ try {
   await close();
 }
 
-function readArguments(): { serve: boolean; backend: string; processes: number } {
+async function readArguments(): Promise<Arguments> {
   try {
     const { values } = parseArgs({
       options: {
         serve: { type: 'boolean', default: false },
         backend: { type: 'string', default: 'memory' },
         processes: { type: 'string' },
+        url: { type: 'string' },
       },
     });
-    const { serve, backend } = values;
+    const { serve, backend, url } = values;
     const processes = Number(values.processes ?? (backend === 'memory' ? 1 : 4));
     if (!['memory', ...listSharedBackends()].includes(backend)) throw new Error(`there is no backend ${backend}`);
     if (!Number.isInteger(processes) || processes < 1 || processes > 32)
       throw new Error('--processes must be between 1 and 32');
     if (backend === 'memory' && processes > 1) throw new Error('locks in memory work within one process only');
-    return { serve, backend, processes };
+    if (url === '') throw new Error('--url is empty');
+    if (url !== undefined && (backend === 'memory' || !(await loadSharedBackend(backend)).hasServer))
+      throw new Error(`the backend ${backend} has no server, so it takes no --url`);
+    return { serve, backend, processes, url };
   } catch (error) {
     console.error(`${(error as Error).message}\n\n${USAGE}`);
     process.exit(2);

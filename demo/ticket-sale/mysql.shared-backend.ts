@@ -9,10 +9,9 @@ import { startLocalServer, findServerUser } from './local-server.js';
 const INSTALL_ADVICE = 'install MariaDB (Debian: apt-get install mariadb-server)';
 
 const mysql: SharedBackend = {
-  async start() {
-    const { MYSQL_URL: address } = process.env;
-    if (address) return { address, stop: async () => undefined };
-    return startLocalMariaDb(`${INSTALL_ADVICE}, or set MYSQL_URL to a server that runs`);
+  hasServer: true,
+  start() {
+    return startLocalMariaDb(`${INSTALL_ADVICE}, or name one that runs with --url`);
   },
   connect(url) {
     return new MysqlBackend({ url: String(url), table: 'ticket_sale_locks', createTable: true });

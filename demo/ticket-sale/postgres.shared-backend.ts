@@ -9,10 +9,9 @@ import { startLocalServer, findServerUser } from './local-server.js';
 const INSTALL_ADVICE = 'install PostgreSQL (Debian: apt-get install postgresql)';
 
 const postgres: SharedBackend = {
-  async start() {
-    const { DATABASE_URL: address } = process.env;
-    if (address) return { address, stop: async () => undefined };
-    return startLocalPostgres(`${INSTALL_ADVICE}, or set DATABASE_URL to one that runs`);
+  hasServer: true,
+  start() {
+    return startLocalPostgres(`${INSTALL_ADVICE}, or name one that runs with --url`);
   },
   connect(url) {
     const table = 'ticket_sale_locks';

@@ -4,10 +4,9 @@ import { type SharedBackend } from './shared-backend.js';
 import { startLocalServer } from './local-server.js';
 
 const redis: SharedBackend = {
-  async start() {
-    const { REDIS_URL: address } = process.env;
-    if (address) return { address, stop: async () => undefined };
-    const advice = 'install redis-server (Debian: apt-get install redis-server), or set REDIS_URL to one that runs';
+  hasServer: true,
+  start() {
+    const advice = 'install redis-server (Debian: apt-get install redis-server), or name one that runs with --url';
     return startLocalServer(advice, (port, folder) => {
       const settings = { port, bind: '127.0.0.1', dir: folder, save: '', appendonly: 'no' };
       const url = `redis://127.0.0.1:${port}`;

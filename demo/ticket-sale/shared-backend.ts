@@ -5,7 +5,9 @@ import { type LockBackend } from 'nestjs-locked/backend';
 export interface SharedBackend {
   /** Whether only the threads of one process can share it. */
   readonly threads?: boolean;
-  /** Starts a server for this run, unless an environment variable gives the address of one. */
+  /** Whether it has a server, so that `--url` can name one that is already running. */
+  readonly hasServer?: boolean;
+  /** Starts a temporary server for this run. It ignores variables such as `DATABASE_URL`, which name the user's own. */
   start(): Promise<StartedServer>;
   /** Creates the backend that a process gives to LockModule. */
   connect(address: Address): LockBackend;

@@ -19,11 +19,12 @@ const SCRIPT = join(import.meta.dirname, 'box-office.process.js');
 
 /**
  * Starts the application in `count` processes, or in threads if only threads can share the backend. They share only the
- * seats and the locks.
+ * seats and the locks. The locks are on the server at `serverUrl`, or else on a temporary one.
  */
-export async function startProcesses(backend: string, count: number): Promise<RunningSale> {
+export async function startProcesses(backend: string, count: number, serverUrl?: string): Promise<RunningSale> {
   const { start, threads } = await loadSharedBackend(backend);
-  const { address, stop } = await start();
+  const { address, stop } =
+    serverUrl === undefined ? await start() : { address: serverUrl, stop: async () => undefined };
   const saleWorkers: SaleWorker[] = [];
   const close = async (): Promise<void> => {
     for (const { channel } of saleWorkers) channel.close();

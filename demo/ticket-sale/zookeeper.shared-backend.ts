@@ -10,10 +10,9 @@ import { startLocalServer } from './local-server.js';
 const { ZOOKEEPER_CLASSPATH: classPath = '/usr/share/java/zookeeper.jar' } = process.env;
 
 const zookeeper: SharedBackend = {
-  async start() {
-    const { ZOOKEEPER_CONNECT: address } = process.env;
-    if (address) return { address, stop: async () => undefined };
-    const advice = 'install ZooKeeper (Debian: apt-get install zookeeper), or set ZOOKEEPER_CONNECT to one that runs';
+  hasServer: true,
+  start() {
+    const advice = 'install ZooKeeper (Debian: apt-get install zookeeper), or name one that runs with --url';
     return startLocalServer(advice, (port, folder) => {
       const file = join(folder, 'zoo.cfg');
       const settings = {
