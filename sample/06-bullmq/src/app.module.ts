@@ -6,13 +6,15 @@ import { InvoiceEventsListener } from './invoice-events.listener.js';
 import { InvoiceProcessor } from './invoice.processor.js';
 import { InvoicesController } from './invoices.controller.js';
 import { InvoicesService } from './invoices.service.js';
-import { REDIS_URL } from './redis-url.js';
+import { REDIS_PREFIX, REDIS_URL } from './redis.constants.js';
 
 @Module({
   imports: [
-    BullModule.forRoot({ connection: { url: REDIS_URL } }),
+    BullModule.forRoot({ connection: { url: REDIS_URL }, prefix: `${REDIS_PREFIX}:bull` }),
     BullModule.registerQueue({ name: 'invoices' }),
-    LockModule.forRootAsync({ useFactory: () => ({ backend: new RedisBackend({ url: REDIS_URL }) }) }),
+    LockModule.forRootAsync({
+      useFactory: () => ({ backend: new RedisBackend({ url: REDIS_URL, prefix: `${REDIS_PREFIX}:locks` }) }),
+    }),
   ],
   controllers: [InvoicesController],
   providers: [InvoiceEventsListener, InvoiceProcessor, InvoicesService],

@@ -1,7 +1,7 @@
 import { Injectable, type OnApplicationShutdown } from '@nestjs/common';
 import { Redis } from 'ioredis';
 import { Locked } from 'nestjs-locked';
-import { REDIS_URL } from './redis-url.js';
+import { REDIS_PREFIX, REDIS_URL } from './redis.constants.js';
 
 /** Numbers the invoices of each customer consecutively. */
 @Injectable()
@@ -11,7 +11,7 @@ export class InvoicesService implements OnApplicationShutdown {
   /** Resolves to the number of the invoice. BullMQ may run a job again after a crash, which gets the same number. */
   @Locked((customerId: number) => `invoices:${customerId}`, { waitMs: 0 })
   async write(customerId: number, jobId: string): Promise<number> {
-    const invoices = `invoices:${customerId}`;
+    const invoices = `${REDIS_PREFIX}:invoices:${customerId}`;
     const knownNumber = await this.redis.hget(invoices, jobId);
     if (knownNumber !== null) return Number(knownNumber);
 

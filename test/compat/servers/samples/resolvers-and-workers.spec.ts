@@ -51,7 +51,7 @@ describe('sample 06-bullmq with two workers of four jobs at a time', () => {
   let queue: Queue;
 
   beforeAll(() => {
-    queue = new Queue('invoices', { connection: { url: redis.url } });
+    queue = new Queue('invoices', { connection: { url: redis.url }, prefix: 'nestjs-locked-sample:bull' });
   });
   afterAll(() => queue?.close());
 
@@ -68,6 +68,19 @@ describe('sample 06-bullmq with two workers of four jobs at a time', () => {
     for (const customer of CUSTOMERS) {
       const numbers = jobs.filter(({ data }) => data.customerId === customer).map(({ returnvalue }) => returnvalue);
       expect(numbers.toSorted((a, b) => a - b)).toEqual(Array.from({ length: EACH }, (_, n) => n + 1));
+    }
+  });
+
+  it("touches neither the queue nor the hashes of a developer's own invoices", async () => {
+    const ownQueue = new Queue('invoices', { connection: { url: redis.url } });
+    try {
+      await ownQueue.add('send', { customerId: 7 });
+      await redis.admin.hset('invoices:7', 'total', 90);
+      expect((await send('POST', `${workers[0]!.url}/customers/7/invoices`)).body).toEqual({ invoice: 1 });
+      expect(await ownQueue.getJobCounts('waiting', 'completed')).toMatchObject({ waiting: 1, completed: 0 });
+      expect(await redis.admin.hgetall('invoices:7')).toEqual({ total: '90' });
+    } finally {
+      await ownQueue.close();
     }
   });
 

@@ -1,1 +1,0 @@
-export const REDIS_URL = process.env.REDIS_URL ?? 'redis://localhost:6379';
