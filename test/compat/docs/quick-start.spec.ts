@@ -1,4 +1,5 @@
-// Follows the examples of README as a new user does: in a project of `nest new`, with the text of the code blocks.
+// Follows README and the database section of the guide as a new user does: in a project of `nest new`, with the text of
+// the code blocks.
 import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
@@ -10,6 +11,7 @@ import { RedisBackend } from 'nestjs-locked/redis';
 import { Installation, pack } from '../../support/processes/installation.js';
 import { CURRENT_PNPM, NPM_12, Toolchain } from '../../support/processes/toolchain.js';
 import { ROOT } from '../../support/repository/source.js';
+import { type PostgresServer, startPostgres } from '../../support/servers/postgres-server.js';
 import { type RedisServer, startRedisServer } from '../../support/servers/redis-server.js';
 import { until } from '../../support/time/until.js';
 import { Terminals } from './terminals.js';
@@ -23,7 +25,7 @@ const PROJECTS = [
   { name: 'Nest 10, as CommonJS', cli: '10.4.9', options: [], versions: undefined },
 ];
 
-const README = readFileSync(join(ROOT, 'README.md'), 'utf8');
+const PAGES = ['README.md', 'docs/guide.md'].map((page) => readFileSync(join(ROOT, page), 'utf8'));
 const STARTED = /Nest application successfully started/;
 
 /** Receives the data of @nestjs/observe, so that nothing leaves the machine. */
@@ -142,6 +144,43 @@ describe.each(PROJECTS)('README in a new project of $name', ({ cli, options, ver
     });
   });
 
+  describe('with the database section of the guide', () => {
+    const section = getSection('Writing to a database');
+    let postgres: PostgresServer;
+
+    beforeAll(async () => {
+      await terminals.stopApplications();
+      postgres = await startPostgres();
+      // The guide leaves the setup of TypeORM to the documentation of Nest.
+      const nestTypeOrm = /^1[01]\./.test(cli) ? /install `(.+?)` for that/.exec(section)![1] : '@nestjs/typeorm';
+      await terminals.run(toolchain.translate(`npm install ${nestTypeOrm} typeorm pg`));
+      // The guide says in words where its classes go.
+      const lines = [
+        "+import { TypeOrmModule } from '@nestjs/typeorm';",
+        "+import { FencedWalletsController } from './fenced-wallets.controller.js';",
+        "+import { FencedWalletsService } from './fenced-wallets.service.js';",
+        ' imports: [',
+        `+TypeOrmModule.forRoot({ type: 'postgres', url: '${postgres.url}', entities: [], synchronize: true }),`,
+        ...[' controllers: [', '+FencedWalletsController,', ' providers: [', '+FencedWalletsService,', ''],
+      ];
+      applyDiff('app.module.ts', lines.join('\n'));
+      await follow('Writing to a database');
+      await start('npm start', terminals.ports[0]);
+    }, 900_000);
+
+    afterAll(async () => {
+      await terminals.stopApplications();
+      await postgres?.stop();
+    });
+
+    it('stores both deposits of the curl command, and their fence', async () => {
+      const responses = await terminals.run(/^curl .+$/m.exec(section)![0]);
+      expect(responses.match(/(?<="balance":)\d+/g)?.toSorted()).toEqual(['10', '20']);
+      const { rows } = await postgres.admin.query('SELECT balance, lock_key FROM wallet, nestjs_locked_fences');
+      expect(rows).toEqual([{ balance: 20, lock_key: 'wallet:7' }]);
+    });
+  });
+
   /** Installs the packages of a section, creates its files, and applies its diffs. */
   async function follow(heading: string): Promise<void> {
     const section = getSection(heading);
@@ -168,7 +207,9 @@ describe.each(PROJECTS)('README in a new project of $name', ({ cli, options, ver
       code = code.replace(removed!, '');
     }
     const suffix = code.includes(".js';") ? '.js' : '';
-    const additions = diff.replaceAll(/^-.*\n/gm, '').matchAll(/(?:(\w+: \[)\n)?((?:^\+.*\n)+)(?: +(await [\w.]+))?/gm);
+    const additions = diff
+      .replaceAll(/^-.*\n/gm, '')
+      .matchAll(/(?:(\w+: \[|\w+\.forRoot\(\{)\n)?((?:^\+.*\n)+)(?: +(await [\w.]+))?/gm);
     for (const [, list, marked = '', call] of additions) {
       const added = marked.replaceAll(/^\+/gm, '').replaceAll(".js';", `${suffix}';`);
       if (list !== undefined) code = code.replace(list, `${list}\n${added}`);
@@ -199,7 +240,7 @@ describe.each(PROJECTS)('README in a new project of $name', ({ cli, options, ver
 });
 
 function getSection(heading: string): string {
-  const section = README.split(/^##? /m).find((text) => text.startsWith(`${heading}\n`));
-  if (section === undefined) throw new Error(`README has no section "${heading}"`);
+  const section = PAGES.flatMap((page) => page.split(/^##? /m)).find((text) => text.startsWith(`${heading}\n`));
+  if (section === undefined) throw new Error(`No page has the section "${heading}"`);
   return section;
 }

@@ -1,9 +1,13 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
-import { LockManager } from 'nestjs-locked';
+import { ScheduleModule, SchedulerRegistry } from '@nestjs/schedule';
+import { LockManager, LockModule } from 'nestjs-locked';
 import { MysqlBackend, mysqlTableSql } from 'nestjs-locked/mysql';
 import { PostgresBackend } from 'nestjs-locked/postgres';
 import { fence, fenceTableSql } from 'nestjs-locked/transactions';
 import { DataSource } from 'typeorm';
+import { FenceCleanupService as MysqlCleanup } from '../../../docs/snippets/fence/mysql/fence-cleanup.service.js';
+import { FenceCleanupService as PostgresCleanup } from '../../../docs/snippets/fence/postgres/fence-cleanup.service.js';
+import { withApplication } from '../../support/repository/documentation.js';
 import { readDocumentedSql } from '../../support/repository/documented-sql.js';
 import { startMariaDb } from '../../support/servers/mariadb-server.js';
 import { startMySql } from '../../support/servers/mysql-server.js';
@@ -53,7 +57,7 @@ describe.each([
     );
 
   /** Runs a statement while a transaction is open, which ends only after the statement and the other calls. */
-  async function runBesideCalls(sql: string): Promise<void> {
+  async function runBesideCalls(run: () => Promise<unknown>): Promise<void> {
     // All keys have old rows, so a statement may lock some before it finds those of the open transaction.
     for (const key of ['a', 'old', 'open', 'z']) await call(key);
     await operator.query(AGE_ROWS);
@@ -66,7 +70,7 @@ describe.each([
       await call(key);
     });
     try {
-      await operator.query(sql).finally(() => (statement.isRunning = false));
+      await run().finally(() => (statement.isRunning = false));
     } finally {
       await Promise.all(traffic).finally(ended.resolve);
       await open;
@@ -74,24 +78,68 @@ describe.each([
   }
 
   const statements = readDocumentedSql().filter((each) => each.dialect === dialect && each.sql !== EMPTY_TABLE);
-  const findSql = (text: string): string | undefined => statements.find(({ sql }) => sql.includes(text))?.sql;
-  const [cleanUp, addColumn] = [findSql('updated_at <'), findSql('ADD COLUMN')];
+  const addColumn = statements.find(({ sql }) => sql.includes('ADD COLUMN'))?.sql;
 
-  it('the clean-up deletes the rows of unused keys', async () => {
-    await runBesideCalls(cleanUp!);
-    const rows: { lock_key: string }[] = await operator.query('SELECT lock_key FROM nestjs_locked_fences ORDER BY 1');
-    expect(rows.map((row) => row.lock_key).join()).toBe('a,open,z');
+  describe('the clean-up job', () => {
+    const Cleanup = dialect === 'mysql' ? MysqlCleanup : PostgresCleanup;
+    const cleanUp = (): Promise<void> => new Cleanup(operator).deleteUnusedFences();
+    const readKeys = async (): Promise<string> => {
+      const rows: { lock_key: string }[] = await operator.query('SELECT lock_key FROM nestjs_locked_fences ORDER BY 1');
+      return rows.map((row) => row.lock_key).join();
+    };
+
+    it('deletes more than one batch of unused keys', async () => {
+      const rows = Array.from({ length: 10_001 }, (_, index) => `('order:${index}', 1)`);
+      await operator.query(`INSERT INTO nestjs_locked_fences (lock_key, token) VALUES ${rows.join()}`);
+      await runBesideCalls(cleanUp);
+      expect(await readKeys()).toBe('a,open,z');
+    });
+
+    it('does not wait for the open transaction in a small table', async () => {
+      await runBesideCalls(cleanUp);
+      expect(await readKeys()).toBe('a,open,z');
+    });
+
+    it('is scheduled in an application, and keeps the keys of the last 30 days', async () => {
+      for (const key of ['a', 'old']) await call(key);
+      await operator.query(AGE_ROWS);
+      await operator.query(`${AGE_ROWS.replace('31', '29')} WHERE lock_key = 'a'`);
+      const providers = [Cleanup, { provide: DataSource, useValue: operator }];
+      const imports = [ScheduleModule.forRoot(), LockModule.forRoot()];
+      await withApplication({ module: class AppModule {}, imports, providers }, async (app) => {
+        expect(app.get(SchedulerRegistry).getCronJobs().size).toBe(1);
+        await app.get<{ deleteUnusedFences(): Promise<void> }>(Cleanup).deleteUnusedFences();
+      });
+      expect(await readKeys()).toBe('a');
+    });
+
+    if (dialect === 'mysql') {
+      it('does not leave its isolation level to the next transaction, even if it fails', async () => {
+        // No variable shows the level of the next transaction, but the default one does not see a new row.
+        const seesNewRow = (id: number): Promise<boolean> =>
+          operator.transaction(async (manager) => {
+            await manager.query('SELECT * FROM wallet');
+            await application.query(`INSERT INTO wallet VALUES (${id})`);
+            return (await manager.query(`SELECT * FROM wallet WHERE id = ${id}`)).length > 0;
+          });
+        await cleanUp();
+        expect(await seesNewRow(1)).toBe(false);
+        await operator.query('DROP TABLE nestjs_locked_fences');
+        await expect(cleanUp().finally(() => application.query(fenceTableSql(dialect)))).rejects.toThrow('exist');
+        expect(await seesNewRow(2)).toBe(false);
+      });
+    }
   });
 
   it.each([
-    ...statements.filter(({ sql }) => sql !== cleanUp && sql !== addColumn),
+    ...statements.filter(({ sql }) => sql !== addColumn),
     { page: 'fenceTableSql()', sql: fenceTableSql(dialect) },
     ...(dialect === 'mysql' ? [{ page: 'mysqlTableSql()', sql: mysqlTableSql() }] : []),
-  ])('statement $# ends, and no call fails: $page', ({ sql }) => runBesideCalls(sql));
+  ])('statement $# ends, and no call fails: $page', ({ sql }) => runBesideCalls(() => operator.query(sql)));
 
   if (addColumn !== undefined) {
     it('a new column gives way, and is added later', async () => {
-      await expect(runBesideCalls(addColumn)).rejects.toThrow('lock timeout');
+      await expect(runBesideCalls(() => operator.query(addColumn))).rejects.toThrow('lock timeout');
       await operator.query(addColumn);
     });
   }
