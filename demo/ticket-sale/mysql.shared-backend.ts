@@ -24,8 +24,9 @@ export function startLocalMariaDb(advice = INSTALL_ADVICE): Promise<StartedServe
   return startLocalServer(advice, async (port, folder) => {
     const user = findServerUser('mysql');
     if (user !== undefined) chownSync(folder, user.uid, user.gid);
-    const data = `--datadir=${join(folder, 'data')}`;
-    const install = ['--no-defaults', data, '--auth-root-authentication-method=normal'];
+    // At its start, MariaDB deletes the temporary tables in its tmpdir, even those of another server.
+    const common = ['--no-defaults', `--datadir=${join(folder, 'data')}`, `--tmpdir=${folder}`];
+    const install = [...common, '--auth-root-authentication-method=normal'];
     execFileSync('mariadb-install-db', install, { cwd: folder, stdio: 'ignore', ...user });
     const server = `mysql://root@127.0.0.1:${port}/`;
     const ping = async (): Promise<void> => {
@@ -34,7 +35,7 @@ export function startLocalMariaDb(advice = INSTALL_ADVICE): Promise<StartedServe
       await connection.end();
     };
     const socket = `--socket=${join(folder, 's')}`;
-    const args = ['--no-defaults', data, `--port=${port}`, '--bind-address=127.0.0.1', socket];
+    const args = [...common, `--port=${port}`, '--bind-address=127.0.0.1', socket];
     return { address: `${server}test`, command: '/usr/sbin/mariadbd', args, user, signal: 'SIGTERM', ping };
   });
 }

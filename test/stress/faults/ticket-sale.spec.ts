@@ -1,7 +1,9 @@
 import { execFile } from 'node:child_process';
 import { once } from 'node:events';
+import { chmodSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { type AddressInfo, createServer } from 'node:net';
-import { delimiter, dirname } from 'node:path';
+import { tmpdir } from 'node:os';
+import { delimiter, dirname, join } from 'node:path';
 import { promisify } from 'node:util';
 import { expect, it } from '@jest/globals';
 import { requireProgram } from '../../../tools/requirements.mjs';
@@ -35,6 +37,19 @@ it.each(['redis', 'zookeeper', 'postgres', 'mysql', 'etcd', 'shared-memory'])(
     expect(connectionCount).toBe(0);
   },
 );
+
+it("npm start does not delete the temporary tables of a developer's own MariaDB", async () => {
+  const folder = mkdtempSync(join(tmpdir(), 'shared-tmp-'));
+  try {
+    // For root, the server runs as another user.
+    chmodSync(folder, 0o777);
+    writeFileSync(join(folder, '#sql-temptable-1.MAD'), '');
+    await runDemo(['--backend', 'mysql', '--processes', '1'], { TMPDIR: folder });
+    expect(readdirSync(folder)).toEqual(['#sql-temptable-1.MAD']);
+  } finally {
+    rmSync(folder, { recursive: true });
+  }
+});
 
 it('npm start keeps its locks on the server of --url', async () => {
   const postgres = await startPostgres();
