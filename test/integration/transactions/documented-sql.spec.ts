@@ -114,6 +114,13 @@ describe.each([
     });
 
     if (dialect === 'mysql') {
+      it('works with sql_safe_updates', async () => {
+        await call('old');
+        await operator.query(`${AGE_ROWS}; SET sql_safe_updates = 1`);
+        await cleanUp().finally(() => operator.query('SET sql_safe_updates = 0'));
+        expect(await readKeys()).toBe('');
+      });
+
       it('does not leave its isolation level to the next transaction, even if it fails', async () => {
         // No variable shows the level of the next transaction, but the default one does not see a new row.
         const seesNewRow = (id: number): Promise<boolean> =>

@@ -3,8 +3,10 @@ import { Cron } from '@nestjs/schedule';
 import { OnOneInstance } from 'nestjs-locked';
 import { DataSource } from 'typeorm';
 
+// Only MariaDB reads the first line, which lets the statement run in its safe update mode.
 // The index hints keep the statement from waiting for the rows of open transactions.
 const DELETE_BATCH = `
+  /*M! SET STATEMENT sql_safe_updates = 0 FOR */
   DELETE fence FROM (
     SELECT lock_key FROM nestjs_locked_fences
     WHERE updated_at < now() - INTERVAL 30 DAY LIMIT 10000 FOR UPDATE SKIP LOCKED
