@@ -1,6 +1,6 @@
 import { setImmediate } from 'node:timers/promises';
 import { describe, expect, it, jest } from '@jest/globals';
-import { All, Controller, type ExecutionContext, Injectable, UseInterceptors } from '@nestjs/common';
+import { All, Controller, type ExecutionContext, Injectable, Post, UseInterceptors } from '@nestjs/common';
 import { APP_GUARD } from '@nestjs/core';
 import { Locked, LockInterceptor, LockService } from 'nestjs-locked';
 import { BonusController } from '../../../docs/snippets/guide/bonus.controller.js';
@@ -99,6 +99,38 @@ describe('docs/guide.md', () => {
       expect(started).toEqual([1, 2, 3]);
       response.resolve();
       await Promise.all(calls);
+    });
+  });
+
+  it.each([
+    ['stores an order for each retry if only the inner method is locked', 'inner', 3],
+    ['stores one order in all retries if the handler is locked, too', 'outer', 1],
+  ])('%s', async (_, route, expected) => {
+    let orderCount = 0;
+    @Controller()
+    class OrdersController {
+      @Post('inner')
+      async order(): Promise<void> {
+        orderCount += 1;
+        await this.charge();
+      }
+
+      @Post('outer')
+      @Locked('wallet:7')
+      async orderUnderLock(): Promise<void> {
+        await this.order();
+      }
+
+      @Locked('wallet:7', { reentrant: true })
+      async charge(): Promise<void> {}
+    }
+    await withApplication(createRootModule({ controllers: [OrdersController] }, { waitMs: 0 }), async (app) => {
+      const url = `${await app.getUrl()}/${route}`;
+      const send = async (): Promise<number> => (await fetch(url, { method: 'POST' })).status;
+      const lock = await app.get(LockService).acquire('wallet:7');
+      expect([await send(), await send()]).toEqual([423, 423]);
+      await lock.release();
+      expect([await send(), orderCount]).toEqual([201, expected]);
     });
   });
 
