@@ -19,7 +19,12 @@ const LEASE_MS = 300_000;
 type Start = () => Promise<TestServer & { readonly port: number }>;
 
 const SERVERS: readonly [name: string, start: Start, getAddress: (port: number) => BackendAddress][] = [
-  ['Redis', () => startRedisServer({ config: { appendonly: 'yes' } }), (port) => ({ kind: 'redis', port })],
+  [
+    'Redis',
+    // With the default, everysec, Redis answers before it has written its file if the disk is slow.
+    () => startRedisServer({ config: { appendonly: 'yes', appendfsync: 'always' } }),
+    (port) => ({ kind: 'redis', port }),
+  ],
   ['PostgreSQL', () => startPostgres(), (port) => ({ kind: 'postgres', port })],
   ['MariaDB', () => startMariaDb(), (port) => ({ kind: 'mysql', port })],
   ['MySQL', () => startMySql(), (port) => ({ kind: 'mysql', port })],

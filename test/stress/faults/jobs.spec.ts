@@ -23,7 +23,8 @@ const SESSION_MS = 6_000;
 /** The outcomes which state that a tick did not run. */
 const NOT_RUN = ['missed', 'skipped'];
 const servers = {
-  redis: () => startRedisServer({ config: { appendonly: 'yes' } }),
+  // With the default, everysec, a kill can lose confirmed writes if the disk is slow.
+  redis: () => startRedisServer({ config: { appendonly: 'yes', appendfsync: 'no' } }),
   postgres: () => startPostgres(),
   // Like the other two, it does not wait for the disk. A busy disk would make it skip more ticks.
   zookeeper: () => startZooKeeperServer({ config: { maxSessionTimeout: SESSION_MS, forceSync: 'no' } }),
