@@ -71,7 +71,7 @@ function describeQueue(queue: LocalQueue, backend: LockBackend): LocalKey {
   const holder =
     lock === undefined || lock.isReleased
       ? undefined
-      : { request: lock.request, since: lock.acquiredAt, isLost: lock.loss !== undefined };
+      : { request: lock.request, since: lock.acquiredAt, isLost: lock.hasLostKeys };
   const waiters = queue.size === 0 ? [] : queue.getWaiters().map((waiter) => describeWaiter(waiter, backend));
   return { key: queue.key, isIdle: holder === undefined && queue.isIdle, holder, waiters };
 }
@@ -79,7 +79,7 @@ function describeQueue(queue: LocalQueue, backend: LockBackend): LocalKey {
 function describeWaiter({ context, request, startedAt }: LocalWaiter, ownBackend: LockBackend): WaitingLocalCaller {
   const getHeldKeys: WaitingLocalCaller['getHeldKeys'] = () =>
     [...(context?.walkOutward() ?? [])].flatMap(({ backend, lock }) => {
-      if (lock === undefined || lock.loss !== undefined || !isSameProvider(backend, ownBackend)) return [];
+      if (lock === undefined || lock.hasLostKeys || !isSameProvider(backend, ownBackend)) return [];
       return lock.keys.map((key) => ({ key, maxHolders: lock.getMaxHolders(key) }));
     });
   return { request, since: startedAt, getHeldKeys };

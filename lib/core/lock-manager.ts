@@ -523,7 +523,7 @@ export class LockManager {
     while (lock.checkRemainingMs() === 0) await confirmHeld(this.runtime, lock, request);
     // For a nested call, only the `minHoldMs` of the outer call applies.
     if (request.minHoldMs > 0 && !lock.isReentered) lock.setMinHold(request.minHoldMs);
-    const context = new LockContext(this.backend, lock, lockContextStorage.getStore());
+    const context = new LockContext(this.backend, lock, lockContextStorage.getStore(), request.isDetached);
     const runningBody = this.lifecycle.runningBodies.add();
     let result: T;
     try {
@@ -583,8 +583,9 @@ export class LockManager {
     const currentContext = lockContextStorage.getStore();
     for (const key of keys) {
       const outerLock = currentContext?.findLock(runtime.backend, key);
-      if (outerLock === undefined) assertNotInTransaction(this.options.isInTransaction, key);
-      else if (reentrant !== 'wait') assertCanReenter(outerLock, key, request, reentrant);
+      if (outerLock !== undefined && reentrant !== 'wait') assertCanReenter(outerLock, key, request, reentrant);
+      else if (!currentContext?.coversTransaction(runtime.backend, key))
+        assertNotInTransaction(this.options.isInTransaction, key);
     }
     // With `reentrant: 'wait'`, the call does not re-enter the locks of the calling code. It waits for those locks like
     // an unrelated caller.

@@ -1,11 +1,12 @@
 import 'reflect-metadata';
 import type { ForeignOptions, LockKeys } from '../core/api/lock-options.interface.js';
+import { IS_LISTENER } from '../core/api/options.js';
 import { LockConfigError } from '../errors/lock-config.error.js';
 import { isEventListener } from '../interop/event-emitter.adapter.js';
-import { copyMethodMetadata, type Method } from '../interop/wrap-method.util.js';
+import { copyMethodMetadata, findMethod, type Method } from '../interop/wrap-method.util.js';
 import { ClientConnection } from '../invocation/client-connection.js';
 import { injectLockService } from '../invocation/inject-lock-service.util.js';
-import { addLockDeclaration, type LockDeclaration } from '../invocation/lock-declaration.util.js';
+import { addLockDeclaration, getMethodLocks, type LockDeclaration } from '../invocation/lock-declaration.util.js';
 import type { LockBusyContext, LockedOptions, LockSignal, OnBusy } from '../invocation/locked-options.interface.js';
 import { type ResolvedLockedOptions, resolveLockedOptions } from '../invocation/resolve-invocation.js';
 import { selectResultHandler } from '../invocation/result-handlers.js';
@@ -92,8 +93,11 @@ export function Locked(key: unknown, options: LockedOptions<OnBusy, LockSignal> 
       // For an `@Sse` method, HandlerWrapper appends the client connection to the arguments.
       const client = args.at(-1) instanceof ClientConnection ? (args.pop() as ClientConnection) : undefined;
       // Detect an event listener at the first call, because an `@OnEvent` above `@Locked` is applied after `@Locked`.
-      lockedOptions ??= isEventListener(wrapper) ? applyListenerDefaults(declaredOptions) : declaredOptions;
-      return resultHandler({ lockedOptions, operation, instance: this, getLockService, args, client }, () =>
+      // It marks only the outermost wrapper, which is the method of the class.
+      lockedOptions ??= [wrapper, findMethod(target, name) ?? wrapper].some(isEventListener)
+        ? applyListenerDefaults(declaredOptions)
+        : declaredOptions;
+      return resultHandler({ lockedOptions, operation, instance: this, getLockService, args, client, position }, () =>
         method.apply(this, args),
       );
     };
@@ -109,6 +113,7 @@ export function Locked(key: unknown, options: LockedOptions<OnBusy, LockSignal> 
       isReentrant: declaredOptions.options.reentrant === true,
       configError: declaredOptions.configError,
     };
+    const position = { id: declaration, lowerIds: getMethodLocks(target, name) };
     addLockDeclaration(target, declaration);
     // Modify the descriptor in place, because `applyDecorators` ignores a returned descriptor.
     return Object.assign(descriptor!, { value: wrapper });
@@ -116,12 +121,11 @@ export function Locked(key: unknown, options: LockedOptions<OnBusy, LockSignal> 
 }
 
 /**
- * Makes `reentrant: 'wait'` the default for an event listener. A listener runs in the async context of the code that
- * emits the event, but that code does not await it. So the listener can safely wait for a lock that the emitter holds.
+ * Makes `reentrant: 'wait'` the default for an event listener. That matters if the listener is not detached from its
+ * emitter, as after an `emitAsync` that nothing awaits.
  */
 function applyListenerDefaults(resolved: ResolvedLockedOptions): ResolvedLockedOptions {
-  const { reentrant = 'wait', ...options } = resolved.options;
-  return { ...resolved, options: Object.freeze({ ...options, reentrant }) };
+  return { ...resolved, options: Object.freeze({ ...resolved.options, [IS_LISTENER]: true }) };
 }
 
 /**

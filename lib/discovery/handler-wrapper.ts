@@ -23,8 +23,8 @@ interface Target {
 }
 
 /**
- * Wraps the handlers that a LockInterceptor covers, and locked `@Sse` methods. All other methods stay as they are. A
- * wrapper is defined as close to the instance as the code that reads the method allows:
+ * Wraps the handlers that a LockInterceptor covers, and locked `@Sse` and gRPC methods. All other methods stay as they
+ * are. A wrapper is defined as close to the instance as the code that reads the method allows:
  *
  * | Method                                        | The wrapper is defined on                           |
  * | --------------------------------------------- | --------------------------------------------------- |

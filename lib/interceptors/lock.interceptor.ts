@@ -23,7 +23,7 @@ import { FUNCTION_RULE, hasMethod, type OptionRules, validateOptions } from '../
 import type { LockInterceptorOptions } from './lock-interceptor-options.interface.js';
 import { describeGrpcStreamProblem } from './lock-interceptor.util.js';
 import { getOriginalContext, recordOriginalContexts } from './original-context.js';
-import { callHandlerInScope, detachFromOtherRequest, dispatch } from './track-handler.js';
+import { callHandlerInScope, detachFromOtherRequest, dispatch, getHandlerLocks } from './track-handler.js';
 
 const OPTION_RULES: OptionRules<LockInterceptorOptions> = { ...LOCKED_OPTION_RULES, when: FUNCTION_RULE };
 
@@ -112,6 +112,7 @@ export function LockInterceptor(
       instance: interceptor,
       getLockService,
       args: [keyContext],
+      position: { id: context, lowerIds: [context, ...getHandlerLocks(context)] },
       ...(grpcCall ? { client: ClientConnection.fromGrpcCall(grpcCall) } : getClientAndInput(keyContext)),
     };
     const { client } = invocation;

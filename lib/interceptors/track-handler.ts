@@ -4,11 +4,14 @@ import { type CallHandler, type ExecutionContext, Logger, type NestInterceptor, 
 import { defer, filter, lastValueFrom, mergeMap, Observable, takeUntil, throwError } from 'rxjs';
 import { type LockContext, lockContextStorage, runOutsideOfLocks } from '../core/handles/lock-context.js';
 import { isContractInterceptor } from '../interop/contract-routers.adapter.js';
+import { isCanceledGrpcStream } from '../interop/microservices.adapter.js';
 import { getInterceptors, setInterceptors } from '../interop/nest-core.adapter.js';
 import type { Method } from '../interop/wrap-method.util.js';
 import type { ClientConnection } from '../invocation/client-connection.js';
+import type { LockDeclaration } from '../invocation/lock-declaration.util.js';
 import type { StreamScope } from '../invocation/stream-scope.js';
-import { isStream } from '../invocation/wrap-stream.js';
+import { discardObservable, isStream } from '../invocation/wrap-stream.js';
+import { hasMethod } from '../utils/validate-options.js';
 import { isLockInterceptor } from './lock-interceptor.util.js';
 
 /** A call of a handler by a LockInterceptor. */
@@ -33,6 +36,12 @@ interface Dispatch {
   readonly context: ExecutionContext;
   /** The handler removes the calls when it starts, so that no later code finds them in its async context. */
   readonly calls: TrackedHandlerCall[];
+}
+
+/** Identifies a wrapper of `trackHandler`. */
+interface Tracking {
+  /** The lock decorators of the handler. */
+  readonly methodLocks: readonly LockDeclaration[];
 }
 
 const logger = new Logger('LockModule');
@@ -78,6 +87,11 @@ export function dispatch(context: ExecutionContext, next: CallHandler): Observab
   return dispatchStorage.run({ context, calls: [...(callsByRequest.get(context) ?? [])] }, () => next.handle());
 }
 
+/** Returns the lock decorators of a request's handler. */
+export function getHandlerLocks(context: ExecutionContext): readonly LockDeclaration[] {
+  return getTracking(context.getHandler())?.methodLocks ?? [];
+}
+
 /** Subscribes to `source` without the locks of the async context, if another request has left that context behind. */
 export function detachFromOtherRequest(context: ExecutionContext, source: Observable<unknown>): Observable<unknown> {
   const inherited = dispatchStorage.getStore();
@@ -104,7 +118,7 @@ export function callHandlerInScope(
   const others = callsByRequest.get(context)?.filter(({ interceptor }) => interceptor !== call.interceptor) ?? [];
   callsByRequest.set(context, [...others, tracked]);
   const values = dispatch(context, next);
-  if (getTrackingId(context.getHandler()) === undefined) {
+  if (getTracking(context.getHandler()) === undefined) {
     warnUntracked(context.getHandler(), call.operation);
     return values;
   }
@@ -117,27 +131,40 @@ export function callHandlerInScope(
 }
 
 /**
- * Wraps a handler so that the scopes of its LockInterceptors stay open until its work has finished.
+ * Wraps a handler so that the scopes of its LockInterceptors stay open until its work has finished. If the handler
+ * has `@Locked`, the wrapper also releases that lock for a gRPC stream that was canceled before it could begin.
  *
  * @param handler The function that has the metadata of the handler. `method` calls it.
  */
-export function trackHandler(type: Type, method: Method, handler: Method): Method {
-  const trackingId = Symbol();
+export function trackHandler(
+  type: Type,
+  methodLocks: Tracking['methodLocks'],
+  method: Method,
+  handler: Method,
+): Method {
+  const tracking: Tracking = { methodLocks };
   const wrapper: Method = function (...args) {
     const request = dispatchStorage.getStore();
-    const calls = request && getTrackingId(request.context.getHandler()) === trackingId ? request.calls.splice(0) : [];
-    for (const { scope } of calls) scope.assertOpen();
+    if (request === undefined || getTracking(request.context.getHandler()) !== tracking)
+      return method.apply(this, args);
+    const calls = request.calls.splice(0);
+    for (const { scope } of calls) scope.assertCanStart();
     for (const call of calls) call.hasStarted = true;
-    const result = method.apply(this, args);
+    const returned = method.apply(this, args);
+    // The query of an ORM is not a Promise, and runs each time that it is awaited.
+    const result = calls.length > 0 && hasMethod(returned, 'then') ? Promise.resolve(returned) : returned;
     for (const { scope, onPlainResult } of calls) {
       scope.holdUntilSettled(result);
       const report = (value: unknown): void => (isStream(value) ? undefined : onPlainResult());
       if (result instanceof Promise) result.then(report, () => undefined);
       else report(result);
     }
-    return result;
+    const { context } = request;
+    if (methodLocks.length === 0 || context.getType() !== 'rpc' || !(result instanceof Promise)) return result;
+    // Depending on its version, Nest would either never subscribe or never unsubscribe.
+    return result.then((value) => (isCanceledGrpcStream(context) ? discardObservable(value) : value));
   };
-  Reflect.defineMetadata(TRACKING_METADATA, trackingId, wrapper);
+  Reflect.defineMetadata(TRACKING_METADATA, tracking, wrapper);
   const interceptors = getInterceptors(handler).flatMap((each) =>
     isContractInterceptor(each) ? [completionInterceptor, each] : [each],
   );
@@ -147,7 +174,7 @@ export function trackHandler(type: Type, method: Method, handler: Method): Metho
   return wrapper;
 }
 
-function getTrackingId(handler: object): symbol | undefined {
+function getTracking(handler: object): Tracking | undefined {
   return Reflect.getMetadata(TRACKING_METADATA, handler);
 }
 

@@ -1,16 +1,16 @@
 import 'reflect-metadata';
 import { Req, type Type } from '@nestjs/common';
 import type { ApplicationConfig, ModulesContainer } from '@nestjs/core';
-import { EMPTY, Observable } from 'rxjs';
 import { isResolver } from '../interop/graphql.adapter.js';
 import type { MethodWrapping } from '../interop/method-wrapping.interface.js';
+import { isGrpcMethodHandler } from '../interop/microservices.adapter.js';
 import { getInterceptors, hasGlobalInterceptor, isSseHandler } from '../interop/nest-core.adapter.js';
 import { type ClassMethod, getInstanceWrappers, getProviderClass } from '../interop/providers.util.js';
 import { isGateway } from '../interop/websockets.adapter.js';
 import { ClientConnection, isHttpRequest } from '../invocation/client-connection.js';
-import { getLockDeclarations } from '../invocation/lock-declaration.util.js';
+import { getLockDeclarations, getMethodLocks } from '../invocation/lock-declaration.util.js';
 import { acquireBeforeSubscription } from '../invocation/result-handlers.js';
-import { isRealObservable } from '../invocation/wrap-stream.js';
+import { discardObservable } from '../invocation/wrap-stream.js';
 import { isLockInterceptor } from './lock-interceptor.util.js';
 import { trackHandler } from './track-handler.js';
 
@@ -30,7 +30,7 @@ export function hasGlobalLockInterceptor(modules: ModulesContainer): boolean {
  * - An `@Sse` method with `@Locked` receives the connection of its client. This function declares that parameter, so
  *   call it before Nest reads the routes.
  * - A handler that a LockInterceptor covers keeps the scope of the lock open until it has finished.
- *   `callHandlerInScope` relies on this.
+ *   `callHandlerInScope` relies on this. A gRPC handler with `@Locked` gets the same wrapper, which knows its call.
  */
 export function getHandlerWrappings(
   modules: ModulesContainer,
@@ -42,7 +42,7 @@ export function getHandlerWrappings(
   const hasInterceptor = (target: object): boolean => getInterceptors(target).some(isLockInterceptor);
   const wrappings: MethodWrapping[] = [];
   for (const classMethod of methods) {
-    const { name, method } = classMethod;
+    const { prototype, name, method } = classMethod;
     const isCoveredByClass =
       hasInterceptor(type) || (hasGlobalLock && (isController || isGateway(modules, type) || isResolver(type, method)));
     if (isSseHandler(method) && getLockDeclarations(method).length > 0)
@@ -52,12 +52,14 @@ export function getHandlerWrappings(
         isCoveredByClass,
         wrap: prepareSseHandler(application, type, classMethod),
       });
-    if (isCoveredByClass || hasInterceptor(method))
+    const isLockedGrpcMethod =
+      isController && isGrpcMethodHandler(method) && getMethodLocks(prototype, name).length > 0;
+    if (isCoveredByClass || hasInterceptor(method) || isLockedGrpcMethod)
       wrappings.push({
         name,
         purpose: 'track',
         isCoveredByClass,
-        wrap: (...methods) => trackHandler(type, ...methods),
+        wrap: (...methods) => trackHandler(type, getMethodLocks(prototype, name), ...methods),
       });
   }
   return wrappings;
@@ -92,15 +94,6 @@ function prepareSseHandler(
       const isIntercepted = hasOwnInterceptor || hasGlobalInterceptor(application);
       const pending = isIntercepted ? result : Promise.resolve(result).then(acquireBeforeSubscription);
       if (!(pending instanceof Promise)) return pending;
-      return pending.then((events) => (client.isClosed && isRealObservable(events) ? discard(events) : events));
+      return pending.then((events) => (client.isClosed ? discardObservable(events) : events));
     };
-}
-
-/** Releases the lock of a returned Observable. The subscriber is already closed, so the source does not start. */
-function discard(events: Observable<unknown>): Observable<never> {
-  new Observable((subscriber) => {
-    subscriber.complete();
-    events.subscribe(subscriber);
-  }).subscribe();
-  return EMPTY;
 }

@@ -5,9 +5,19 @@
  * | ------------------------- | -------------------------------- |
  * | `EVENT_LISTENER_METADATA` | recognizing an `@OnEvent` method |
  *
- * If this name changes, a listener that locks the key of its emitter fails with LockReentrancyError instead of waiting.
+ * If this name changes, a listener of `emitAsync` that locks the key of its emitter fails with LockReentrancyError
+ * instead of waiting.
  */
 import 'reflect-metadata';
+import type { ModulesContainer } from '@nestjs/core';
+import { findProvidersWithMethods } from './providers.util.js';
+
+/** Returns the instances that are provided as EventEmitter2, except for mocks. */
+export function findEventEmitters(modules: ModulesContainer): object[] {
+  return findProvidersWithMethods(modules, 'emit', 'emitAsync', 'onAny', 'listenTo').flatMap(({ instance, token }) =>
+    typeof token === 'function' && instance instanceof token ? [Object(instance)] : [],
+  );
+}
 
 export function isEventListener(method: object): boolean {
   return Reflect.hasOwnMetadata('EVENT_LISTENER_METADATA', method);

@@ -1,5 +1,6 @@
 import 'reflect-metadata';
 import type { LockConfigError } from '../errors/lock-config.error.js';
+import { findMethod, walkPrototypeChain } from '../interop/wrap-method.util.js';
 
 const DECLARATIONS_METADATA = Symbol.for('nestjs-locked:declarations');
 
@@ -84,4 +85,16 @@ export function addLockDeclaration(prototype: object, declaration: LockDeclarati
  */
 export function getLockDeclarations(target: object): readonly LockDeclaration[] {
   return (Reflect.getOwnMetadata(DECLARATIONS_METADATA, target) as LockDeclaration[] | undefined) ?? [];
+}
+
+/**
+ * Returns the decorators that lock each call of a method, as far as they have been applied. It asks the class as well
+ * as the method, because the decorator of another package may have dropped the metadata of the method.
+ *
+ * @internal
+ */
+export function getMethodLocks(target: object, name: string | symbol): LockDeclaration[] {
+  const owner = walkPrototypeChain(target).find((object) => Object.hasOwn(object, name)) ?? target;
+  const declarations = [owner, findMethod(target, name) ?? {}].flatMap(getLockDeclarations);
+  return declarations.filter((each) => each.name === name && each.locksMethod);
 }

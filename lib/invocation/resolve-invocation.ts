@@ -9,6 +9,7 @@ import { DEFAULT_MODULE_NAME } from '../lock.constants.js';
 import { MODULE_NAME_RULE, type OptionRules, validateOptions } from '../utils/validate-options.js';
 import type { ClientConnection } from './client-connection.js';
 import { containsText } from './contains-text.js';
+import type { StackPosition } from './lock-stack.js';
 import type { LockedOptions, LockSignal, OnBusy } from './locked-options.interface.js';
 import type { LockedCall } from './run-unless-busy.js';
 
@@ -104,6 +105,7 @@ export interface Invocation {
   readonly input?: readonly unknown[];
   /** The connection of the HTTP client, if any. The call stops waiting for the lock when the client disconnects. */
   readonly client: ClientConnection | undefined;
+  readonly position: StackPosition;
 }
 
 /**
@@ -119,10 +121,11 @@ export function resolveInvocation({
   getLockService,
   args,
   input = args,
+  position,
 }: Invocation): LockedCall {
   const { options, onBusy, keys, getSignal } = lockedOptions;
   if (lockedOptions.configError !== undefined) throw lockedOptions.configError;
-  const call = { locks: getLockService(instance), keys: keys as readonly string[], options, onBusy };
+  const call = { locks: getLockService(instance), keys: keys as readonly string[], options, onBusy, position };
   const computedKeys = typeof keys === 'function' ? keys.apply(instance, args) : undefined;
   if (getSignal) call.options = { ...options, signal: getSignal.apply(instance, args) as AbortSignal | undefined };
   const configError = captureConfigError(operation, () => {

@@ -53,6 +53,18 @@ function runAsPromise(
   });
 }
 
+/** Works like `runAsPromise`, for a method that may return an async iterable. `for await` accepts the promise too. */
+function runAsIterablePromise(invocation: Invocation, body: Body): Promise<unknown> {
+  const promise = runAsPromise(invocation, body);
+  return Object.defineProperty(promise, Symbol.asyncIterator, { value: iterateResult });
+}
+
+async function* iterateResult(this: Promise<unknown>): AsyncGenerator {
+  const result = await this;
+  if (isAsyncIterable(result)) yield* result;
+  else if (result !== undefined) yield result;
+}
+
 /** Runs a locked call whose wait is aborted by `waitController`, by `options.signal`, or by a client disconnect. */
 async function runWithAbortableWait(
   call: LockedCall,
@@ -165,7 +177,7 @@ function runAsGenerator(invocation: Invocation, body: Body): AsyncGenerator {
  *
  * @param returnType The `design:returntype` metadata. It is undefined if the method declares no return type. It is
  * `Object` for an interface, a union, or a class that is imported with `import type`. If it is undefined or `Object`,
- * the method is assumed to return a promise.
+ * the method is assumed to return a promise or an async iterable.
  * @throws LockConfigError if the method is synchronous, because it cannot wait for a lock.
  */
 export function selectResultHandler(operation: string, method: object, returnType: unknown): ResultHandler {
@@ -173,7 +185,8 @@ export function selectResultHandler(operation: string, method: object, returnTyp
   if (functionKind === 'AsyncFunction') return runAsPromise;
   if (functionKind === 'AsyncGeneratorFunction') return runAsGenerator;
   if (functionKind !== 'GeneratorFunction') {
-    if (typeof returnType !== 'function' || returnType === Object || hasMethod(returnType, 'then')) return runAsPromise;
+    if (typeof returnType !== 'function' || returnType === Object) return runAsIterablePromise;
+    if (hasMethod(returnType, 'then')) return runAsPromise;
     if (isObservablePrototype(returnType.prototype)) return runAsEventStream;
   }
   throw new LockConfigError(

@@ -3,6 +3,7 @@ import type { Lock } from '../core/api/lock.interface.js';
 import type { LockManager } from '../core/lock-manager.js';
 import { isLockError } from '../errors/is-lock-error.js';
 import type { LockNotAcquiredError } from '../errors/lock-not-acquired.error.js';
+import { findUpperLocks, runOnStack, type StackPosition } from './lock-stack.js';
 import type { OnBusy } from './locked-options.interface.js';
 
 /** One call that runs under a lock. It is a call of a `@Locked` method, a handler with a LockInterceptor, or a job. */
@@ -11,15 +12,19 @@ export interface LockedCall {
   readonly keys: readonly string[];
   readonly options: RunOptions;
   readonly onBusy: OnBusy;
+  readonly position: StackPosition;
 }
 
 /** Runs `body` under the lock and returns its result. If the lock is busy, `onBusy` decides the result. */
 export function runUnlessBusy(call: LockedCall, body: (lock: Lock) => unknown): Promise<unknown> {
-  const { locks, keys, options, onBusy } = call;
+  const { locks, keys, options, onBusy, position } = call;
+  const { lowerIds } = position;
+  const upperLocks = findUpperLocks(position);
   let hasStarted = false;
   const startBody = (lock: Lock): unknown => {
     hasStarted = true;
-    return body(lock);
+    if (upperLocks.length === 0 && lowerIds.length === 0) return body(lock);
+    return runOnStack(upperLocks, lock, { ignoresLoss: options.onLost === 'ignore', lowerIds }, body);
   };
   const result = locks.run(keys, options, startBody);
   if (onBusy === 'throw') return result;

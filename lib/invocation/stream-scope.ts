@@ -2,6 +2,7 @@ import { AsyncResource } from 'node:async_hooks';
 import { INTERNALS } from '../core/api/internals.js';
 import { isLock } from '../core/api/is-lock.js';
 import type { Lock } from '../core/api/lock.interface.js';
+import { lockContextStorage } from '../core/handles/lock-context.js';
 import { LockLostError } from '../errors/lock-lost.error.js';
 
 /** How long a returned stream keeps its lock held if nothing starts to read it, in milliseconds. */
@@ -22,6 +23,7 @@ const READER_TIMEOUT_MS = 10_000;
 export class StreamScope {
   /** Resolves when the lock may be released. The callback of `LockManager.run` returns this promise. */
   readonly closed: Promise<void>;
+  readonly lockContext = lockContextStorage.getStore();
   private resolveClosed = (): void => undefined;
   private openStreamCount = 0;
   private isClosed = false;
@@ -42,7 +44,8 @@ export class StreamScope {
 
   /** Runs a callback in the async context that holds the lock. */
   runInLockContext<T>(callback: () => T): T {
-    return this.asyncContext.runInAsyncScope(callback);
+    // On Node.js 20, the resource has the lock context of a consumer while it notifies that consumer.
+    return this.asyncContext.runInAsyncScope(() => lockContextStorage.run(this.lockContext, callback));
   }
 
   /** Keeps the key for running work, even if a loss ends the call. Call the result once, when the work has ended. */
@@ -118,10 +121,18 @@ export class StreamScope {
     this.lossSignal?.throwIfAborted();
   }
 
+  /** Works like `assertOpen`, but also throws if streams may continue after the loss, because no method may start. */
+  assertCanStart(): void {
+    this.assertOpen();
+    if (isLock(this.lock)) this.lock.signal.throwIfAborted();
+  }
+
   private async removeStream(): Promise<void> {
     this.openStreamCount -= 1;
     if (this.openStreamCount > 0) return;
     this.isClosed = true;
+    // Release at once, because the code after `firstValueFrom` may try the key without waiting.
+    if (isLock(this.lock)) void this.lock.release();
     this.resolveClosed();
     await this.waitForRelease();
   }

@@ -1,8 +1,11 @@
 import { finished, Readable } from 'node:stream';
-import { ReadableStream, TransformStream } from 'node:stream/web';
+import { ReadableStream } from 'node:stream/web';
 import { StreamableFile } from '@nestjs/common';
 import { EMPTY, fromEvent, map, NEVER, Observable, takeUntil } from 'rxjs';
+import { lockContextStorage } from '../core/handles/lock-context.js';
+import type { LockLostError } from '../errors/lock-lost.error.js';
 import { hasMethod } from '../utils/validate-options.js';
+import { bindReadable } from './bind-readable.js';
 import { destroyWithDestination } from './destroy-with-destination.js';
 import { ignoreErrors, type StreamScope } from './stream-scope.js';
 
@@ -18,6 +21,16 @@ const UNKNOWN_PROPERTY = Symbol('unknown');
  */
 export function wrapStream(scope: StreamScope, value: unknown): unknown {
   return isRealObservable(value) ? wrapObservable(scope, value) : wrapUnlessObservable(scope, value);
+}
+
+/** Releases the lock of a wrapped Observable without starting its source. Any other value is returned unchanged. */
+export function discardObservable(value: unknown): unknown {
+  if (!isRealObservable(value)) return value;
+  new Observable((subscriber) => {
+    subscriber.complete();
+    value.subscribe(subscriber);
+  }).subscribe();
+  return EMPTY;
 }
 
 /** Returns whether a value is read over time: an Observable, a StreamableFile, a stream or another async iterable. */
@@ -38,7 +51,8 @@ export function isObservablePrototype(prototype: unknown): boolean {
 }
 
 export function isAsyncIterable(value: unknown): value is AsyncIterable<unknown> {
-  return typeof value === 'object' && value !== null && Symbol.asyncIterator in value && !(UNKNOWN_PROPERTY in value);
+  if (typeof value !== 'object' || value === null || value instanceof Promise) return false;
+  return Symbol.asyncIterator in value && !(UNKNOWN_PROPERTY in value);
 }
 
 /**
@@ -64,28 +78,45 @@ function wrapObservable(scope: StreamScope, source: Observable<unknown>): Observ
   const { lossSignal } = scope;
   const lost =
     lossSignal === undefined ? NEVER : fromEvent(lossSignal, 'abort').pipe(map(() => lossSignal.throwIfAborted()));
-  const wrapped = source.pipe(
+  const wrapped = bindObservable(scope, source).pipe(
     takeUntil(lost),
     map((value) => wrapUnlessObservable(scope, value)),
   );
   return new Observable((subscriber) => {
     const endStream = startReader(() => scope.addStream());
+    const consumerContext = lockContextStorage.getStore();
+    const notify = (callback: () => void): void => lockContextStorage.run(consumerContext, callback);
+    const fail = (error: unknown): void => notify(() => subscriber.error(error));
+    // RxJS runs the teardown of the source after the last notification.
+    const endAfterTeardown = (): Promise<void> => Promise.resolve().then(endStream);
+    // If the subscriber unsubscribed just before the lock was granted, do not subscribe to the source.
+    const subscription = (subscriber.closed ? EMPTY : wrapped).subscribe({
+      next: (value) => notify(() => subscriber.next(value)),
+      error: (error: unknown) => void ignoreErrors(endAfterTeardown).then(() => fail(error)),
+      complete: () => void endAfterTeardown().then(() => notify(() => subscriber.complete()), fail),
+    });
+    return () => {
+      try {
+        subscription.unsubscribe();
+      } finally {
+        void ignoreErrors(endStream);
+      }
+    };
+  });
+}
+
+/** Runs the subscription and the teardown of an Observable, such as its `finalize`, in the lock context. */
+function bindObservable(scope: StreamScope, source: Observable<unknown>): Observable<unknown> {
+  return new Observable((subscriber) => {
+    // If the source got the subscriber itself, it would add its teardown directly to that subscriber.
     const subscription = scope.runInLockContext(() =>
-      // If the subscriber unsubscribed just before the lock was granted, do not subscribe to the source.
-      (subscriber.closed ? EMPTY : wrapped).subscribe({
+      source.subscribe({
         next: (value) => subscriber.next(value),
-        error: (error: unknown) => void ignoreErrors(endStream).then(() => subscriber.error(error)),
-        complete: () =>
-          void endStream().then(
-            () => subscriber.complete(),
-            (loss: unknown) => subscriber.error(loss),
-          ),
+        error: (error: unknown) => subscriber.error(error),
+        complete: () => subscriber.complete(),
       }),
     );
-    return () => {
-      subscription.unsubscribe();
-      void ignoreErrors(endStream);
-    };
+    return () => scope.runInLockContext(() => subscription.unsubscribe());
   });
 }
 
@@ -94,6 +125,8 @@ function wrapObservable(scope: StreamScope, source: Observable<unknown>): Observ
  * `READER_TIMEOUT_MS`, if its last destination is gone, or if `lossSignal` aborts.
  */
 function trackReadable(scope: StreamScope, stream: Readable): void {
+  // After a loss, `addStream` throws, so no caller receives the stream and could close it or handle its errors.
+  if (scope.lossSignal?.aborted) stream.on('error', () => undefined).destroy();
   const endStream = scope.addStream();
   const destroy = (): void => void stream.destroy(scope.lossSignal?.reason as Error);
   // The locked method may have read the first bytes itself. Only later reads show that the stream has a reader.
@@ -114,19 +147,24 @@ function trackReadable(scope: StreamScope, stream: Readable): void {
     scope.lossSignal?.removeEventListener('abort', destroy);
     void ignoreErrors(endStream);
   });
+  bindReadable(scope, stream);
   // This comes last, because the statements above throw if a StreamableFile has no stream.
   const stopRetaining = scope.retainKey();
 }
 
-/** Wraps a web stream. It is piped with `lossSignal`, so that a lost lock also fails a read that is still pending. */
+/** Wraps a web stream. If it is canceled, the scope stays open until its source has stopped. */
 function wrapWebStream(scope: StreamScope, stream: ReadableStream): ReadableStream {
-  const { lossSignal } = scope;
-  const source = stream.pipeThrough(new TransformStream(), lossSignal === undefined ? {} : { signal: lossSignal });
-  // The iterator of the stream itself would delay a cancellation until the next chunk arrives.
-  const reader = source.getReader();
+  // The iterator of the stream would delay a cancellation until the next chunk, and a pipe would hide its end.
+  const reader = stream.getReader();
   const iterator: AsyncIterator<unknown, unknown> = {
     next: () => reader.read().then(({ done, value }): Step => ({ done, value })),
-    return: (reason) => reader.cancel(reason).then(() => ({ done: true, value: reason })),
+    async return(reason) {
+      const { lossSignal } = scope;
+      // The consumer must learn of a loss even if the source hangs.
+      if (lossSignal?.aborted) scope.holdUntilSettled(ignoreErrors(() => reader.cancel(lossSignal.reason)));
+      else await reader.cancel(reason);
+      return { done: true, value: reason };
+    },
   };
   return ReadableStream.from(wrapIterator(scope, iterator));
 }
@@ -178,22 +216,24 @@ function wrapIteratorFactory(scope: StreamScope, iterable: AsyncIterable<unknown
 function wrapIterator(scope: StreamScope, source: AsyncIterator<unknown, unknown, unknown>): WrappedIterator {
   const removeStream = scope.addStream();
   const endStream = (): Promise<void> => {
-    scope.lossSignal?.removeEventListener('abort', stopPendingSteps);
+    scope.lossSignal?.removeEventListener('abort', stopForLoss);
     return removeStream();
   };
   let sourceStopped: Promise<void> | undefined;
   const stopSource = (): Promise<void> =>
     (sourceStopped ??= ignoreErrors(async () => void (await scope.runInLockContext(() => source.return?.()))));
-  const cancelTimeout = scope.startReaderTimeout(() => {
-    void ignoreErrors(endStream);
-    void stopSource();
+  // Stop at once, so that the `finally` blocks of a generator still see the lost lock. This also ends a step that only
+  // waits for an event, unless the source is a generator.
+  const stopForLoss = (): void => scope.holdUntilSettled(stopSource());
+  scope.lossSignal?.addEventListener('abort', stopForLoss, { once: true });
+  let timeoutError: LockLostError | undefined;
+  const cancelTimeout = scope.startReaderTimeout((reason) => {
+    timeoutError = reason;
+    void stopSource().then(() => ignoreErrors(endStream));
   });
   // A source that is not a generator may run several steps concurrently. The stream ends when the last step settles.
   let pendingStepCount = 0;
   let isDone = false;
-  // A pending step keeps the key. This ends one that only waits for an event, unless the source is a generator.
-  const stopPendingSteps = (): void => void (pendingStepCount > 0 && stopSource());
-  scope.lossSignal?.addEventListener('abort', stopPendingSteps, { once: true });
 
   const runStep = async (callSource: () => Step | Promise<Step>): Promise<Step> => {
     cancelTimeout();
@@ -203,6 +243,7 @@ function wrapIterator(scope: StreamScope, source: AsyncIterator<unknown, unknown
     let hasFailed = false;
     try {
       scope.assertOpen();
+      if (timeoutError !== undefined) throw timeoutError;
       const result = await scope.runInLockContext(callSource);
       // A source that was stopped is done too, but its reader must not take that for the end.
       if (result.done && sourceStopped === undefined) isDone = true;

@@ -1,3 +1,4 @@
+import { AsyncLocalStorage } from 'node:async_hooks';
 import { beforeEach, describe, expect, it } from '@jest/globals';
 import { Injectable } from '@nestjs/common';
 import {
@@ -15,11 +16,14 @@ import {
 import { EventEmitter2, EventEmitterModule, OnEvent } from '@nestjs/event-emitter';
 import { OnQueueCompleted } from '@nestjs/bull';
 import { OnQueueEvent, OnWorkerEvent } from '@nestjs/bullmq';
+import { ScheduleModule, Timeout } from '@nestjs/schedule';
 import { Test } from '@nestjs/testing';
 import { WebSocketGateway } from '@nestjs/websockets';
 import { map, type Observable } from 'rxjs';
-import { Locked, LockModule, WithoutOverlapping } from 'nestjs-locked';
+import { currentTick, Locked, LockModule, LockService, OnOneInstance, WithoutOverlapping } from 'nestjs-locked';
 import { captureError, flushEventLoop, startApp, until } from '../support/applications/apps.js';
+import { getResult } from './call-rules/checked-call.js';
+import { traced } from './call-rules/ways-in.js';
 
 const done: string[] = [];
 
@@ -178,6 +182,92 @@ describe('an event listener that locks the key of the emitting method', () => {
     await app.get(Orders).cancel('1');
     expect(done).toEqual(['refund', 'cancelled']);
   });
+
+  it.each(['emit', 'emitAsync'] as const)('waits below other decorators, if nothing awaits %s', async (emit) => {
+    class Mailer {
+      @OnEvent('paid')
+      @traced
+      @Locked('mailer', { mode: { limit: 3 } })
+      @Locked('order')
+      async send(): Promise<void> {
+        done.push('mail');
+      }
+    }
+    const app = await startApp({ imports, providers: [Mailer] });
+    await app.get(LockService).run('order', async () => {
+      void app.get(EventEmitter2)[emit]('paid');
+      await flushEventLoop();
+      done.push('paid');
+    });
+    await flushEventLoop();
+    expect(done).toEqual(['paid', 'mail']);
+  });
+
+  it('can enter that lock from a lock of its own, if emitAsync awaits it', async () => {
+    class Mailer {
+      @OnEvent('paid')
+      @Locked('mailer')
+      async send(): Promise<string> {
+        return locks.run('order', { reentrant: true, waitMs: 0 }, () => 'entered');
+      }
+    }
+    const app = await startApp({ imports, providers: [Mailer] });
+    const locks: LockService = app.get(LockService);
+    expect(await locks.run('order', () => app.get(EventEmitter2).emitAsync('paid'))).toEqual(['entered']);
+  });
+});
+
+describe('a listener of emit', () => {
+  it.each([
+    { owner: 'emitter', key: 'order', expected: 'success' },
+    { owner: 'emitter', key: 'other', expected: 'LOCK_CONFIG' },
+    { owner: 'listener', key: 'order', expected: 'LOCK_CONFIG' },
+  ])('gets $expected for the key $key in a transaction of the $owner', async ({ owner, key, expected }) => {
+    const transactions = new AsyncLocalStorage<{ isOpen: boolean }>();
+    const isInTransaction = (): boolean => transactions.getStore()?.isOpen === true;
+    const app = await startApp({ imports: [EventEmitterModule.forRoot(), LockModule.forRoot({ isInTransaction })] });
+    const [events, locks] = [app.get(EventEmitter2), app.get(LockService)];
+    let result: unknown;
+    const lockLater = (): Promise<void> => Promise.resolve().then(() => locks.run(key, () => undefined));
+    events.on('paid', () => {
+      result = getResult(owner === 'emitter' ? lockLater() : transactions.run({ isOpen: true }, lockLater));
+    });
+    await locks.run('order', async () => {
+      const transaction = { isOpen: true };
+      transactions.run(transaction, () => events.emit('paid'));
+      transaction.isOpen = owner === 'emitter';
+      await flushEventLoop();
+    });
+    expect(await result).toBe(expected);
+  });
+
+  it('sees the tick of the job that emits the event', async () => {
+    const ticks: unknown[] = [];
+    @Injectable()
+    class Jobs {
+      constructor(private readonly events: EventEmitter2) {}
+
+      @Timeout(0)
+      @OnOneInstance()
+      async run(): Promise<void> {
+        this.events.once('ran', () => ticks.push(currentTick()));
+        this.events.emit('ran');
+      }
+    }
+    const imports = [EventEmitterModule.forRoot(), ScheduleModule.forRoot(), LockModule.forRoot()];
+    await startApp({ imports, providers: [Jobs] });
+    await until(() => ticks.length > 0);
+    expect(ticks).toEqual([expect.any(Date)]);
+  });
+});
+
+it('a mock in the place of EventEmitter2 is not changed', async () => {
+  const emit = (): boolean => true;
+  const app = await startApp({
+    imports: [LockModule.forRoot()],
+    providers: [{ provide: EventEmitter2, useValue: { emit } }],
+  });
+  expect(app.get(EventEmitter2).emit).toBe(emit);
 });
 
 it('a lock decorator on a gateway hook or on a queue listener fails the start, and names the safe form', async () => {

@@ -1,8 +1,9 @@
 import { describe, expect, it } from '@jest/globals';
 import { Injectable } from '@nestjs/common';
 import {
-  concat,
-  defer,
+  finalize,
+  startWith,
+  NEVER,
   EMPTY,
   firstValueFrom,
   from,
@@ -12,8 +13,8 @@ import {
   Observable,
   of,
 } from 'rxjs';
-import { Subject, throwError, toArray } from 'rxjs';
-import { LockConfigError, Locked, LockLostError, LockReentrancyError, LockService } from 'nestjs-locked';
+import { Subject, toArray } from 'rxjs';
+import { LockConfigError, Locked, LockLostError, LockService } from 'nestjs-locked';
 import { LockNotAcquiredError } from 'nestjs-locked';
 import {
   flushEventLoop,
@@ -142,16 +143,6 @@ describe.each(Object.entries(returned))('%s', (_way, observe) => {
     expect(await queues()).toEqual([held, held, emptyQueue]);
   });
 
-  it('holds the lock until its source fails, and fails with the same error after the release', async () => {
-    const failure = new Error('mine');
-    const failing = throwError(() => failure);
-    const { feed, locks } = await feedOf(() => concat(of(1), failing));
-    const { seen, queues } = record(observe(feed), locks);
-    await until(() => seen.length === 2);
-    expect(seen[1]).toBe(failure);
-    expect(await queues()).toEqual([held, emptyQueue]);
-  });
-
   it('holds the lock until it is unsubscribed', async () => {
     const subject = new Subject<number>();
     const { feed, locks } = await feedOf(() => subject);
@@ -162,23 +153,6 @@ describe.each(Object.entries(returned))('%s', (_way, observe) => {
     expect(subject.observed).toBe(false);
     await until(async () => (await getQueueCounts(locks, 'feed')).holders === 0);
     expect(seen).toEqual([1]);
-  });
-
-  it('fails with LockLostError if the lock is lost, and its source is unsubscribed', async () => {
-    const subject = new Subject<number>();
-    const { feed, locks } = await feedOf(() => subject);
-    const { seen } = record(observe(feed), locks);
-    await until(() => subject.observed);
-    await revokeLock(locks, 'feed');
-    await until(() => seen.length === 1);
-    expect([seen, subject.observed]).toEqual([[expect.any(LockLostError)], false]);
-    expect(await getQueueCounts(locks, 'feed')).toEqual(emptyQueue);
-  });
-
-  it('runs in the call chain of its lock, and cannot acquire the same key again', async () => {
-    const look = async (): Promise<unknown> => [LockService.current()?.key, await captureError(locks.acquire('feed'))];
-    const { feed, locks } = await feedOf(() => defer(look));
-    expect(await lastValueFrom(observe(feed))).toEqual(['feed', expect.any(LockReentrancyError)]);
   });
 });
 
@@ -192,6 +166,37 @@ describe('a method that returns an Observable', () => {
     expect(await lastValueFrom(observable.pipe(toArray()))).toEqual([1, 2]);
     expect(await lastValueFrom(observable.pipe(toArray()))).toEqual([1, 2]);
     expect(calls).toBe(2);
+  });
+
+  it('can be followed at once by a call that does not wait', async () => {
+    const { feed } = await feedOf(() => of(1));
+    expect([await firstValueFrom(feed.watch()), await firstValueFrom(feed.impatient())]).toEqual([1, 1]);
+  });
+
+  it('releases the lock even if its teardown throws', async () => {
+    const fail = (): never => {
+      throw new Error('mine');
+    };
+    const { feed, locks } = await feedOf(() => NEVER.pipe(finalize(fail)));
+    const subscription = feed.watch().subscribe();
+    await flushEventLoop();
+    expect(() => subscription.unsubscribe()).toThrow('mine');
+    expect(await getQueueCounts(locks, 'feed')).toEqual(emptyQueue);
+  });
+
+  it('does not take the emitted promise of a locked method for a stream', async () => {
+    const { feed, locks } = await feedOf(() => of(promise));
+    const promise: Promise<unknown> = feed.undeclaredPromise();
+    await lastValueFrom(feed.watch());
+    expect(await getQueueCounts(locks, 'feed')).toEqual(emptyQueue);
+  });
+
+  it('runs its teardown under the lock if its consumer unsubscribes in a notification', async () => {
+    const keys: unknown[] = [];
+    const noteKey = (): unknown => keys.push(LockService.current()?.key);
+    const { feed } = await feedOf(() => NEVER.pipe(startWith(1), finalize(noteKey)));
+    await firstValueFrom(feed.watch());
+    expect(keys).toEqual(['feed']);
   });
 
   it('leaves the queue and is not called if it is unsubscribed while it waits', async () => {

@@ -1,5 +1,7 @@
+import { AsyncResource } from 'node:async_hooks';
 import { EventEmitter, on, once } from 'node:events';
-import { Readable } from 'node:stream';
+import { Readable, Writable } from 'node:stream';
+import { pipeline } from 'node:stream/promises';
 import { ReadableStream } from 'node:stream/web';
 import { describe, expect, it } from '@jest/globals';
 import { Controller, Get, Injectable, StreamableFile, UseInterceptors } from '@nestjs/common';
@@ -10,7 +12,6 @@ import {
   LockInterceptor,
   LockLostError,
   LockModule,
-  LockReentrancyError,
   LockService,
   LockNotAcquiredError,
 } from 'nestjs-locked';
@@ -29,6 +30,7 @@ import {
   startAppWith,
   until,
 } from '../support/applications/apps.js';
+import { countKept } from '../support/processes/count-kept.js';
 
 const keyNow = (): string | undefined => LockService.current()?.key;
 
@@ -89,10 +91,14 @@ class Catalogue {
     return this.source.items();
   }
 
-  // Only a generator function is known to return an iterable before it is called. So this call returns a promise.
   @Locked('items')
   plain(): AsyncIterable<unknown> {
     return this.source.items();
+  }
+
+  @Locked('items')
+  async open<T>(create: () => T | Promise<T>): Promise<T> {
+    return create();
   }
 
   @Locked('items')
@@ -261,15 +267,6 @@ describe('an iterable that a promise resolves to', () => {
     };
     expect(await captureError(again())).toBeInstanceOf(LockLostError);
   });
-
-  it('cannot acquire its own key again', async () => {
-    const [from, locks] = await startAppWith(Catalogue);
-    from.source.items = async function* () {
-      yield await captureError(locks.acquire('items'));
-      return '';
-    };
-    for await (const error of await from.promised()) expect(error).toBeInstanceOf(LockReentrancyError);
-  });
 });
 
 describe('an iterator that a promise resolves to', () => {
@@ -416,28 +413,79 @@ describe('an iterator that is ended before a call of next has settled', () => {
   });
 });
 
-describe('a web stream', () => {
-  it('releases the lock and destroys its source if it is cancelled', async () => {
-    const { app } = await startHttpApp(files);
-    const stream = await app.get(Files).web();
-    await stream.cancel();
-    await until(async () => (await getQueueCounts(app.get(LockService), 'file')).holders === 0);
-    await until(() => made.destroyed);
-  });
+it('for await accepts the iterable of a method that is not a generator', async () => {
+  const [from] = await startAppWith(Catalogue);
+  const seen: unknown[] = [];
+  for await (const item of from.plain()) seen.push(item);
+  expect(seen).toEqual(['items', 'items']);
 });
 
-it('an async generator with two decorators is still a generator, and holds both locks until it ends', async () => {
-  class Answers {
-    @Locked('upper')
-    @Locked('lower', { mode: { limit: 3 } })
-    async *get(): AsyncGenerator<string | undefined> {
-      yield keyNow();
+it('a locked method that pipes a locked stream writes under its own lock', async () => {
+  const [controller, locks] = await startAppWith(Files);
+  const keys: unknown[] = [];
+  const destination = new Writable({ write: (_chunk, _encoding, done) => (keys.push(keyNow()), done()) });
+  await locks.run('reader', async () => pipeline((await controller.file()).getStream(), destination));
+  expect(keys).toEqual(['reader', 'reader', 'reader']);
+});
+
+it('a locked method that only awaits the end of a locked stream sees its own lock', async () => {
+  const [from, locks] = await startAppWith(Catalogue);
+  const key = await locks.run('reader', async () => {
+    const stream = await from.open(slow);
+    return new Promise((resolve) => stream.on('end', () => resolve(keyNow())).resume());
+  });
+  expect(key).toBe('reader');
+});
+
+it('a stream with its own destroy() frees its key, even if that leaves a read pending', async () => {
+  const [from, locks] = await startAppWith(Catalogue);
+  const read = (): unknown => new Promise(() => undefined);
+  const stream = await from.open(() => new Readable({ read, destroy: (error, done) => done(error) }));
+  stream.read();
+  stream.destroy();
+  await flushEventLoop();
+  expect(await getQueueCounts(locks, 'items')).toEqual(emptyQueue);
+});
+
+it('a stream that is returned after a loss is destroyed', async () => {
+  const [from, locks] = await startAppWith(Catalogue);
+  await expect(from.open(() => revokeLock(locks, 'items').then(endless))).rejects.toThrow(LockLostError);
+  expect(made.destroyed).toBe(true);
+});
+
+it('the reader of a web stream learns of a loss before the source has stopped', async () => {
+  room = new CriticalSection();
+  const [from, locks] = await startAppWith(Catalogue);
+  const stream = await from.open(() => new ReadableStream({ cancel: () => room.run() }));
+  const reading = captureError(stream.getReader().read());
+  await revokeLock(locks, 'items');
+  const error = await Promise.race([reading, flushEventLoop()]);
+  room.open();
+  expect(error).toBeInstanceOf(LockLostError);
+});
+
+it('a nested call that waits for an open generator of its caller says so', async () => {
+  class Lines {
+    @Locked('lines', { reentrant: true })
+    async *read(): AsyncGenerator<string> {
+      yield 'line';
     }
   }
-  const [answers, locks] = await startAppWith(Answers);
-  const getQueues = () => Promise.all(['upper', 'lower'].map((key) => getQueueCounts(locks, key)));
-  const answer = answers.get();
-  expect([(await answer.next()).value, await getQueues()]).toEqual(['lower', [held, held]]);
-  await answer.return(undefined);
-  expect(await getQueues()).toEqual([emptyQueue, emptyQueue]);
+  const [lines, locks] = await startAppWith(Lines);
+  const copying = locks.run('lines', async () => {
+    for await (const line of lines.read()) await locks.run('lines', { reentrant: true, waitMs: 0 }, () => line);
+  });
+  await expect(copying).rejects.toThrow('a generator or a stream, read that to its end first');
+});
+
+it('a context that a lost generator has left behind does not keep its lock in memory', async () => {
+  const [from, locks] = await startAppWith(Catalogue);
+  const leftovers = new Map<WeakRef<object>, AsyncResource>();
+  from.source.items = async function* () {
+    leftovers.set(new WeakRef(LockService.current()!), new AsyncResource('connection'));
+    yield await revokeLock(locks, 'items').then(flushEventLoop);
+    return '';
+  };
+  for (let run = 0; run < 20; run += 1) await captureError(from.items().next());
+  expect(await countKept([...leftovers.keys()])).toBeLessThan(leftovers.size / 2);
 });

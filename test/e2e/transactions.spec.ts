@@ -1,7 +1,6 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { describe, expect, it } from '@jest/globals';
 import { Injectable, type Provider } from '@nestjs/common';
-import { EventEmitter2, EventEmitterModule } from '@nestjs/event-emitter';
 import { Timeout } from '@nestjs/schedule';
 import {
   Locked,
@@ -90,13 +89,6 @@ it('the options transaction and transactions fail the start, because the package
   expect(() => LockInterceptor('order', options)).toThrow('unknown option "transaction"');
   const start = async () => startApp({ imports: [LockModule.forRoot({ transactions: {} } as never)] });
   await expect(start()).rejects.toThrow('unknown option "transactions"');
-});
-
-describe('the method emit of EventEmitter2', () => {
-  it('is left alone', async () => {
-    const app = await startApp({ imports: [EventEmitterModule.forRoot(), ...imports] });
-    expect(Object.hasOwn(app.get(EventEmitter2), 'emit')).toBe(false);
-  });
 });
 
 describe('a decorator above @Locked', () => {

@@ -72,7 +72,7 @@ export interface RunOptions extends AcquireOptions {
    *   task queue or a pool may start the task of another request in the async context of this request. That task then
    *   runs concurrently with the holder, unless it was bound with `AsyncResource.bind`.
    * - `'wait'`: the nested call waits until the outer call has released the lock. Use it for work that the outer call
-   *   does not await, such as an event listener.
+   *   does not await. That work holds none of the outer call's locks, so its own nested calls wait for them too.
    */
   readonly reentrant?: boolean | 'wait' | undefined;
 }

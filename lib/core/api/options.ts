@@ -38,6 +38,8 @@ export interface LockRequest extends Resolved<Omit<RunOptions, 'mode' | 'signal'
   readonly hasBody: boolean;
   /** Whether `runAsLeader` has made the call, so that a long wait and a long hold are expected. */
   readonly isLeader: boolean;
+  /** Whether the options say that the caller does not await the body, so that its locks do not cover the body. */
+  readonly isDetached: boolean;
   /** The description of this process that is stored with the claim. */
   readonly process: string | undefined;
   /** For `runWithReservation`, the sequence of the reservation. See `ClaimRequest.reservationSequence`. */
@@ -48,6 +50,8 @@ export interface LockRequest extends Resolved<Omit<RunOptions, 'mode' | 'signal'
 
 /** Marks the options with which `runAsLeader` calls `run`. */
 export const IS_LEADER = Symbol('isLeader');
+/** Marks the options of an event listener, for which `reentrant` defaults to `'wait'`. */
+export const IS_LISTENER = Symbol('isListener');
 
 export const DEFAULT_WAIT_MS = 20_000;
 const MIN_LEASE_MS = 100;
@@ -136,7 +140,7 @@ export function resolveLockRequest(
   const { leaseMs = defaults.leaseMs, waitMs = defaults.waitMs } = options;
   const { backendTimeoutMs = defaults.backendTimeoutMs } = options;
   const { minHoldMs = 0, maxHoldMs = Infinity, mode = 'exclusive', signal, operation } = options;
-  const { onLost = 'throw', reentrant = false } = options;
+  const { onLost = 'throw', reentrant = IS_LISTENER in options ? 'wait' : false } = options;
   if (minHoldMs > maxHoldMs)
     throw createInvalidOptionError('minHoldMs', minHoldMs, `at most maxHoldMs, which is ${maxHoldMs}`);
   return {
@@ -152,6 +156,8 @@ export function resolveLockRequest(
     reentrant,
     hasBody,
     isLeader: IS_LEADER in options,
+    // The default of a listener does not count, because `emitAsync` awaits its listeners.
+    isDetached: options.reentrant === 'wait',
     process: defaults.encodeProcessInfo(operation),
   };
 }

@@ -40,6 +40,10 @@ export class CompositeLockHandle extends LockHandle {
     return this.finishNestedCall && this.parts[0];
   }
 
+  override get retainedLocks(): readonly LockHandle[] {
+    return [...this.parts, ...super.retainedLocks];
+  }
+
   getMaxHolders(key: string): number {
     return this.getOriginalLock(key).getMaxHolders(key);
   }

@@ -24,6 +24,7 @@ type EndListener = (loss: LockLostError | undefined) => void;
  * | lost     | the lease expires, or the lock is revoked or force-released | `signal` aborts; `release` must follow  |
  *
  * Before that, a leader may get a request to stop. Its lock then looks lost, but `ownsKeys` stays true for `fence`.
+ * A lock is also lost with one that it is stacked on. Its own keys then stay locked, and are released as usual.
  */
 export abstract class LockHandle implements Lock, LockInternals {
   abstract readonly keys: readonly string[];
@@ -34,6 +35,7 @@ export abstract class LockHandle implements Lock, LockInternals {
   /** The loss or the request to stop, whichever came first. */
   private lossError: LockLostError | undefined = undefined;
   private isLost = false;
+  private areKeysLost = false;
   private released = false;
   private releasePromise: Promise<boolean> | undefined = undefined;
   private resolveReleasePromise: ((wasHeld: boolean) => void) | undefined = undefined;
@@ -45,6 +47,9 @@ export abstract class LockHandle implements Lock, LockInternals {
   private abortController: AbortController | undefined = undefined;
   private endListeners: Set<EndListener> | undefined = undefined;
   private ownershipListeners: Set<EndListener> | undefined = undefined;
+  private finishListeners: (() => void)[] | undefined = undefined;
+  /** The locks that are declared above this one on the same method. */
+  private upperLocks: LockHandle[] | undefined = undefined;
   private maxHoldTimer: Timer | undefined = undefined;
   /** The call that has got this lock. A part of a CompositeLockHandle has none, nor has the term of a leader. */
   private call: TrackedCall | undefined = undefined;
@@ -65,6 +70,11 @@ export abstract class LockHandle implements Lock, LockInternals {
   /** The lock that this one has entered again, if any. */
   protected get outerLock(): LockHandle | undefined {
     return undefined;
+  }
+
+  /** The other locks whose keys stay locked until this one is finished. */
+  get retainedLocks(): readonly LockHandle[] {
+    return this.upperLocks ?? [];
   }
 
   get [INTERNALS](): LockInternals {
@@ -117,6 +127,11 @@ export abstract class LockHandle implements Lock, LockInternals {
     return this.lossError;
   }
 
+  /** Whether this lock itself was lost, and not only one that it is stacked on. */
+  get hasLostKeys(): boolean {
+    return this.areKeysLost;
+  }
+
   /** Whether the caller has called `release`. */
   get isReleased(): boolean {
     return this.released;
@@ -146,6 +161,7 @@ export abstract class LockHandle implements Lock, LockInternals {
   checkOwnedMs(): number {
     // If the process was paused, `maxHoldMs` may be over before its timer could run.
     if (this.maxHoldTimer !== undefined) this.runtime.timers.runOverdue();
+    this.upperLocks?.forEach(({ runtime }) => runtime.timers.runOverdue());
     return this.isLost ? 0 : this.checkRemainingLeaseMs();
   }
 
@@ -205,10 +221,24 @@ export abstract class LockHandle implements Lock, LockInternals {
     return () => this.ownershipListeners?.delete(listener);
   }
 
+  /** Calls `listener` when the lock is finished, which it must not be yet. */
+  onFinished(listener: () => void): void {
+    (this.finishListeners ??= []).push(listener);
+  }
+
+  /** Makes this lock retain one that is declared above it on the same method, and be lost with it. */
+  stackOn(upperLock: LockHandle, { ignoresLoss }: { readonly ignoresLoss: boolean }): void {
+    (this.upperLocks ??= []).unshift(upperLock);
+    if (!ignoresLoss) {
+      this.onFinished(upperLock.onEnd((loss) => loss && this.requestStop(loss)));
+      this.onFinished(upperLock.onOwnershipEnd((loss) => loss && this.endOwnership(loss)));
+    }
+    this.onFinished(upperLock.retain());
+  }
+
   markLost(loss: LockLostError): void {
-    this.isLost = true;
-    this.requestStop(loss);
-    this.notifyOwnershipListeners();
+    this.areKeysLost = true;
+    this.endOwnership(loss);
   }
 
   requestStop(loss: LockLostError): void {
@@ -288,11 +318,18 @@ export abstract class LockHandle implements Lock, LockInternals {
     return this.toJSON();
   }
 
+  private endOwnership(loss: LockLostError): void {
+    this.isLost = true;
+    this.requestStop(loss);
+    this.notifyOwnershipListeners();
+  }
+
   private finishRelease(): void {
     if (this.endListeners !== undefined) this.notifyEndListeners();
     if (this.ownershipListeners !== undefined) this.notifyOwnershipListeners();
     if (this.maxHoldTimer !== undefined) this.runtime.timers.cancel(this.maxHoldTimer);
     this.doRelease();
+    this.finishListeners?.splice(0).forEach((listener) => listener());
   }
 
   private notifyEndListeners(): void {

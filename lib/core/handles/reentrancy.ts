@@ -6,6 +6,10 @@ import { Waiter } from '../runtime/waiter.js';
 import { CompositeLockHandle } from './composite-lock-handle.js';
 import type { LockHandle } from './lock-handle.js';
 
+const NESTED_CALL_ADVICE =
+  'Nested calls run one at a time, and another one of the same caller has not ended. If it has returned a generator ' +
+  'or a stream, read that to its end first. Otherwise increase waitMs.';
+
 /**
  * Checks whether a nested call may use the lock that the calling code already holds on `key`.
  *
@@ -59,7 +63,7 @@ export async function reenter(
       removeEndListener = outerLock.onEnd((loss) => loss && cancel(loss));
       semaphore.acquire(waiter, () => waiter.resolve());
       waiter.watchSignalAndDeadline(cancel, () =>
-        cancel(new LockNotAcquiredError(key, { waitedMs: waiter.waitedMs, ahead: 1 })),
+        cancel(new LockNotAcquiredError(key, { waitedMs: waiter.waitedMs, ahead: 1, advice: NESTED_CALL_ADVICE })),
       );
     });
   } catch (error) {

@@ -103,7 +103,7 @@ export class LocalHolders implements LockReleaser<LocalClaim> {
 
   revoke(lock: LocalLock, reason: LossReason): void {
     const { claim } = lock;
-    if (lock.loss !== undefined) this.removeLock(lock);
+    if (lock.hasLostKeys) this.removeLock(lock);
     else if (claim.locks.size === 1) claim.markLost(reason);
     else {
       claim.locks.delete(lock);
@@ -112,12 +112,12 @@ export class LocalHolders implements LockReleaser<LocalClaim> {
   }
 
   release(lock: LocalLock): void {
-    const { loss, minHoldUntil } = lock;
+    const { hasLostKeys, minHoldUntil } = lock;
     const { clock, events } = this.runtime;
-    if (loss === undefined && events.hasListeners) {
+    if (!hasLostKeys && events.hasListeners) {
       events.emit({ type: 'released', heldMs: clock.now() - lock.acquiredAt, ...this.getEventFields(lock) });
     }
-    if (loss === undefined && minHoldUntil > 0 && clock.now() < minHoldUntil) {
+    if (!hasLostKeys && minHoldUntil > 0 && clock.now() < minHoldUntil) {
       lock.deferRelease(() => this.removeLock(lock));
       lock.resolveRelease(true);
     } else this.removeLock(lock);
@@ -133,7 +133,7 @@ export class LocalHolders implements LockReleaser<LocalClaim> {
     claim.removeLock(lock);
     if (claim.locks.size > 0) {
       // Other locks keep the claim, so no request is sent. The lease tells whether this lock was still held.
-      lock.resolveRelease(lock.loss === undefined && claim.lease.checkRemainingMs() > 0);
+      lock.resolveRelease(!lock.hasLostKeys && claim.lease.checkRemainingMs() > 0);
       return;
     }
     const next = this.waiters.dequeueForHandOff(claim);
@@ -174,7 +174,7 @@ export class LocalHolders implements LockReleaser<LocalClaim> {
   private markLockLost(lock: LocalLock, reason: LossReason): void {
     const { key, runtime } = this;
     const { clock, events } = runtime;
-    if (lock.loss !== undefined) return;
+    if (lock.hasLostKeys) return;
     const now = clock.now();
     const details = { lateMs: runtime.timers.lateMs, unconfirmedMs: lock.claim.lease.unconfirmedMs };
     const description =

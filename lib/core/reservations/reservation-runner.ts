@@ -70,7 +70,7 @@ export class ReservationRunner {
           'runWithReservation locks this key itself. Remove the outer lock, or use run with reentrant: true here.',
         );
       }
-      assertNotInTransaction(this.isInTransaction, key);
+      if (!context?.coversTransaction(this.runtime.backend, key)) assertNotInTransaction(this.isInTransaction, key);
     }
   }
 

@@ -81,7 +81,8 @@ export async function fence(transaction: unknown, options: AnyFenceOptions = {})
   if (lock === undefined) {
     throw new LockConfigError(
       'fence() found no lock. Call it in a @Locked method or in the callback of LockService.run, and await the ' +
-        'transaction there. With acquire(), write fence(transaction, { lock }). In a unit test, use NoopLockService.',
+        'transaction there. A listener of emit() needs a lock of its own. With acquire(), write ' +
+        'fence(transaction, { lock }). In a unit test, use NoopLockService.',
     );
   }
   try {

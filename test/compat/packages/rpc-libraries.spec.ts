@@ -53,6 +53,7 @@ describe.each([
         busy: 'ABORTED',
         busyStream: 'ABORTED',
         deposits: 'OK',
+        afterCanceledStream: 'OK',
         lost: 'INTERNAL',
         refused: ['INTERNAL', 'INTERNAL'],
         unavailable: 'UNAVAILABLE',

@@ -66,7 +66,7 @@ const sharedStates = new WeakMap<TaskRuntime, SharedState>();
 
 /** Returns the run that the calling code belongs to, or undefined outside of a run. */
 export function getCurrentRun(): Run | undefined {
-  for (const { lock } of lockContextStorage.getStore()?.walkOutward() ?? [])
+  for (const { lock } of lockContextStorage.getStore()?.walkOutward('all') ?? [])
     if (lock && runsByLock.has(lock)) return runsByLock.get(lock);
   return undefined;
 }

@@ -2,6 +2,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { Logger } from '@nestjs/common';
 import { INTERNALS } from '../../../core/api/internals.js';
 import { LockManager } from '../../../core/lock-manager.js';
+import type { StackPosition } from '../../../invocation/lock-stack.js';
 import { runUnlessBusy } from '../../../invocation/run-unless-busy.js';
 import { type Run, SHUTDOWN_DELAY_MS } from '../engine/job.js';
 import { SkipMonitor } from '../engine/skip-monitor.js';
@@ -30,7 +31,7 @@ export class OverlapGuard {
    *
    * @param run The run of the tick that the call belongs to, or undefined if it belongs to no tick of this job.
    */
-  async run(body: () => unknown, run: Run | undefined): Promise<unknown> {
+  async run(body: () => unknown, run: Run | undefined, position: StackPosition = { lowerIds: [] }): Promise<unknown> {
     const { locks, operation } = this;
     const keys = [this.key];
     // A call that already holds a lock does not wait, because a tick that this replica has won must run.
@@ -39,7 +40,7 @@ export class OverlapGuard {
       if (locks.isClosed) return undefined;
     }
     const options = { operation, waitMs: 0, backendTimeoutMs: GRACE_PERIOD_MS };
-    return runUnlessBusy({ locks, keys, options, onBusy: () => this.reportSkip(run) }, body);
+    return runUnlessBusy({ locks, keys, options, position, onBusy: () => this.reportSkip(run) }, body);
   }
 
   private async reportSkip(run: Run | undefined): Promise<void> {

@@ -4,7 +4,7 @@ import type { LockManager } from '../../../core/lock-manager.js';
 import { LockConfigError } from '../../../errors/lock-config.error.js';
 import { copyMethodMetadata, type Method, walkPrototypeChain } from '../../../interop/wrap-method.util.js';
 import { injectLockService } from '../../../invocation/inject-lock-service.util.js';
-import { addLockDeclaration } from '../../../invocation/lock-declaration.util.js';
+import { addLockDeclaration, getMethodLocks } from '../../../invocation/lock-declaration.util.js';
 import { captureConfigError, normalizeFixedKeys } from '../../../invocation/resolve-invocation.js';
 import { DEFAULT_MODULE_NAME } from '../../../lock.constants.js';
 import { ProviderMap } from '../../../utils/provider-map.js';
@@ -105,7 +105,7 @@ export function createWithoutOverlappingDecorator(options: JobOptions<never>): J
         guards.get(this) ??
         new OverlapGuard(config.getLockManager(this), config.getKey(this), getOperation(this, name));
       guards.set(this, guard);
-      return guard.run(() => method.apply(this, args), jobsByInstance.get(this)?.get(name)?.currentRun);
+      return guard.run(() => method.apply(this, args), jobsByInstance.get(this)?.get(name)?.currentRun, position);
     };
     copyMethodMetadata(wrapper, method);
     descriptor.value = wrapper;
@@ -115,6 +115,7 @@ export function createWithoutOverlappingDecorator(options: JobOptions<never>): J
       method: wrapper,
       locksMethod: true,
     };
+    const position = { id: jobDeclaration, lowerIds: getMethodLocks(target, name) };
     addLockDeclaration(target, jobDeclaration);
   };
 }
@@ -239,7 +240,7 @@ export class ScheduledJob {
     if (this.adapter?.waitsForCompletion !== true) return callMethod();
     const job = config.getKey(instance);
     this.overlapGuard ??= new OverlapGuard(config.getLockManager(instance), getCompletionKey(job), this.operation, job);
-    return this.overlapGuard.run(callMethod, this.currentRun);
+    return this.overlapGuard.run(callMethod, this.currentRun, { lowerIds: getMethodLocks(instance, this.name) });
   }
 }
 

@@ -5,10 +5,10 @@ import { credentials, loadPackageDefinition, status } from '@grpc/grpc-js';
 import { loadSync } from '@grpc/proto-loader';
 import { Controller, UseInterceptors } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
-import { GrpcMethod, GrpcStreamCall, GrpcStreamMethod, Transport } from '@nestjs/microservices';
+import { GrpcMethod, GrpcStreamCall, GrpcStreamMethod, Payload, Transport } from '@nestjs/microservices';
 import { Locked, LockInterceptor, LockModule, LockService } from 'nestjs-locked';
 import { MemoryBackend } from 'nestjs-locked/memory';
-import { concatMap, last, Observable, of } from 'rxjs';
+import { concatMap, last, NEVER, Observable, of } from 'rxjs';
 import { createModule, decorate } from './decorate.mjs';
 
 const url = `127.0.0.1:${process.argv[2]}`;
@@ -37,6 +37,10 @@ class Bank {
     return money;
   }
 
+  async watch() {
+    return NEVER;
+  }
+
   deposit(messages) {
     return messages.pipe(
       concatMap((money) => this.book(money)),
@@ -57,6 +61,9 @@ decorate(Bank, 'pay', GrpcMethod(), Locked('wallet', { waitMs: 0 }));
 decorate(Bank, 'payInParts', GrpcMethod(), Locked('wallet', { waitMs: 0 }));
 decorate(Bank, 'paySlowly', GrpcMethod(), Locked('wallet'));
 decorate(Bank, 'payLater', GrpcMethod(), UseInterceptors(LockInterceptor('wallet')));
+// With a parameter decorator, the call is not among the arguments of the handler.
+Payload()(Bank.prototype, 'watch', 0);
+decorate(Bank, 'watch', GrpcMethod(), Locked('wallet'));
 decorate(Bank, 'deposit', GrpcStreamMethod());
 decorate(Bank, 'book', Locked('wallet'));
 // The startup cannot know whether these interceptors lock their handlers.
@@ -102,6 +109,15 @@ const deposited = getStatus(deposits.end());
 await waitForWaiters(1);
 await lock.release();
 statuses.deposits = await deposited;
+
+const blocker = await locks.acquire('wallet');
+const watching = client.watch(money).on('error', ignore);
+await waitForWaiters(1);
+watching.cancel();
+// The server has seen the cancellation when it has answered later calls on the same connection.
+for (let count = 0; count < 2; count += 1) await getStatus(client.pay(money, ignore));
+await blocker.release();
+statuses.afterCanceledStream = await getStatus(client.pay(money, ignore));
 const errorsAfterCancel = [...errors];
 
 statuses.lost = await getStatus(client.paySlowly(money, ignore));

@@ -1,6 +1,4 @@
 import { AsyncResource } from 'node:async_hooks';
-import { setFlagsFromString } from 'node:v8';
-import { runInNewContext } from 'node:vm';
 import { describe, expect, it } from '@jest/globals';
 import {
   type Lock,
@@ -10,6 +8,7 @@ import {
   LockNotAcquiredError,
 } from '../../../../lib/core/index.js';
 import { trackPromise, TestCluster } from '../../../support/backends/test-cluster.js';
+import { countKept } from '../../../support/processes/count-kept.js';
 import { flushPromises } from '../../../support/time/virtual-clock.js';
 
 describe('a call chain that holds a key', () => {
@@ -203,16 +202,6 @@ describe('a reentrant lock', () => {
 });
 
 const RUNS = 100;
-
-setFlagsFromString('--expose-gc');
-const collectGarbage = runInNewContext('gc') as () => void;
-
-/** Returns how many of the locks are still in memory. */
-async function countKept(locks: readonly WeakRef<Lock>[]): Promise<number> {
-  for (let turn = 0; turn < 5; turn += 1) await flushPromises();
-  collectGarbage();
-  return locks.filter((lock) => lock.deref() !== undefined).length;
-}
 
 it.each([
   { when: 'once it has ended', body: async (next: () => void) => void setImmediate(next) },
