@@ -72,7 +72,9 @@ describe('a lock manager on Redis', () => {
     const manager = await connected(redis);
     const watch = await redis.watch();
     const keys = Array.from({ length: 100 }, (_, index) => `free ${index}`);
-    await Promise.all(keys.map(async (key) => (await manager.acquire(key)).release()));
+    const locks = await Promise.all(keys.map((key) => manager.acquire(key)));
+    // Release all locks in one turn, because the replies may arrive in any number of turns.
+    await Promise.all(locks.map((lock) => lock.release()));
     const { sent } = await watch.take();
     const calls = sent.map((command) => callsOf(command).length);
     // The first call does not wait for others, because the last command had only one.
