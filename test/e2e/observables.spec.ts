@@ -191,6 +191,14 @@ describe('a method that returns an Observable', () => {
     expect(await getQueueCounts(locks, 'feed')).toEqual(emptyQueue);
   });
 
+  it('runs an emitted generator under the lock, even if the consumer reads it in the notification', async () => {
+    async function* generate(): AsyncGenerator {
+      yield LockService.current()?.key;
+    }
+    const { feed } = await feedOf(() => of(generate()));
+    expect(await lastValueFrom((feed.watch() as Observable<AsyncGenerator>).pipe(mergeAll()))).toBe('feed');
+  });
+
   it('runs its teardown under the lock if its consumer unsubscribes in a notification', async () => {
     const keys: unknown[] = [];
     const noteKey = (): unknown => keys.push(LockService.current()?.key);

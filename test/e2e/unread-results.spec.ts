@@ -84,6 +84,15 @@ describe.each(Object.keys(results) as Kind[])('%s that a locked method has retur
   });
 });
 
+it('a reader that comes while an unread stream is being canceled does not take it for empty', async () => {
+  const { result } = await open(() => new ReadableStream({ cancel: () => room.run() }));
+  await advanceSeconds(11);
+  const reading = captureError(readAll(result));
+  await flushEventLoop();
+  room.open();
+  expect(await reading).toBeInstanceOf(LockLostError);
+});
+
 describe('a result that is read in another way', () => {
   it.each([
     {

@@ -4,27 +4,18 @@ import { describe, expect, it, jest } from '@jest/globals';
 import { ExternalContextCreator } from '@nestjs/core';
 import { EventEmitter2, EventEmitterModule } from '@nestjs/event-emitter';
 import { LockModule, LockService } from 'nestjs-locked';
-import type { BackendClaim, ClaimRequest } from 'nestjs-locked/backend';
-import { TestingBackend } from 'nestjs-locked/testing';
 import { freezeTime, startApp } from '../../support/applications/apps.js';
 import { CheckedCall, getResult, type Outcome, OWN_ERROR } from './checked-call.js';
 import { Consumer } from './consumer.js';
 import { RESULT_FORMS, type ResultForm } from './result-forms.js';
+import { SlowBackend } from './slow.backend.js';
 import { KEY, OPTIONS, OTHER_KEY, type WayIn, WAYS_IN } from './ways-in.js';
-
-/** Its releases take a turn of the event loop, so that a consumer can learn of the end too early. */
-class SlowBackend extends TestingBackend {
-  override claim(request: ClaimRequest): BackendClaim {
-    const claim = super.claim(request);
-    return { ...claim, withdraw: () => nextTurn().then(claim.withdraw) };
-  }
-}
 
 interface Ending {
   readonly outcome: Outcome;
   readonly handsOnKey?: boolean;
   readonly isDuringWait?: boolean;
-  cause?(cell: { locks: LockService; backend: TestingBackend; consumer: Consumer }): unknown;
+  cause?(cell: { locks: LockService; backend: SlowBackend; consumer: Consumer }): unknown;
   appliesTo?(way: WayIn, form: ResultForm): boolean | undefined;
 }
 

@@ -2,11 +2,11 @@
 import { describe, expect, it } from '@jest/globals';
 import { Controller, Get, type NestInterceptor, UseInterceptors } from '@nestjs/common';
 import { Locked, LockInterceptor, LockModule, LockService } from 'nestjs-locked';
-import { TestingBackend } from 'nestjs-locked/testing';
 import { systemClock } from '../../../lib/utils/clock.js';
 import { flushEventLoop, startApp, startHttpApp } from '../../support/applications/apps.js';
 import { Deferred } from '../../support/time/deferred.js';
 import { fenceMock, getResult } from './checked-call.js';
+import { SlowBackend } from './slow.backend.js';
 
 class Stacks {
   @Locked('upper', { maxHoldMs: 100_000 })
@@ -41,7 +41,7 @@ async function start() {
     now: () => systemClock.now() + offsets.now,
     wall: () => systemClock.wall() + offsets.now + offsets.wall,
   };
-  const backend = new TestingBackend();
+  const backend = new SlowBackend();
   const locks = new LockService({ backend, leaseMs: 600_000 }, { clock });
   const app = await startApp({ providers: [Stacks, { provide: LockService, useFactory: () => locks }] });
   const reenter = (key: string) => getResult(locks.run(key, { reentrant: true, waitMs: 0 }, () => undefined));
@@ -87,7 +87,7 @@ describe('the loss of an upper lock', () => {
 });
 
 it("a handler does not start after the loss of a LockInterceptor with onLost: 'ignore'", async () => {
-  const backend = new TestingBackend();
+  const backend = new SlowBackend();
   const losing: NestInterceptor = { intercept: (_context, next) => backend.revoke('key').then(() => next.handle()) };
   @Controller()
   class Handlers {
