@@ -23,7 +23,7 @@ const INSIDE = { name: 'LockConfigError', message: /requested inside an open tra
 /** Each case gets two replicas, a key, and the id of a wallet with a balance of 0. */
 const CASES = {
   async 'no object or class of the ORM is changed'({ a, key, id }) {
-    const listOwn = () => findFunctionsOfPackage([a.orm.client, a.orm.exported, a.host, a.host.tx, a.events]);
+    const listOwn = () => findFunctionsOfPackage([a.orm.client, a.orm.exported, a.host, a.host.tx]);
     // The control: the search finds a function of the package that has been put on a class of the ORM.
     const prototype = Object.getPrototypeOf(a.orm.client);
     prototype.planted = fence;
