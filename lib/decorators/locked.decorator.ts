@@ -3,6 +3,8 @@ import type { ForeignOptions, LockKeys } from '../core/api/lock-options.interfac
 import { IS_LISTENER } from '../core/api/options.js';
 import { LockConfigError } from '../errors/lock-config.error.js';
 import { isEventListener } from '../interop/event-emitter.adapter.js';
+import { isGrpcMethodHandler, isMessageHandler } from '../interop/microservices.adapter.js';
+import { isGatewayHandler } from '../interop/websockets.adapter.js';
 import { copyMethodMetadata, findMethod, type Method } from '../interop/wrap-method.util.js';
 import { ClientConnection } from '../invocation/client-connection.js';
 import { injectLockService } from '../invocation/inject-lock-service.util.js';
@@ -88,17 +90,20 @@ export function Locked(key: unknown, options: LockedOptions<OnBusy, LockSignal> 
     const { service } = declaredOptions;
     const getLockService = injectLockService(target, service, operation);
     let lockedOptions: ResolvedLockedOptions | undefined;
+    let handlesMessages: boolean | undefined;
+    // A decorator above `@Locked` is applied later, so its mark is read at the first call. It marks only the outermost
+    // wrapper, which is the method of the class.
+    const isMarked = (hasMark: (method: object) => boolean): boolean =>
+      [wrapper, findMethod(target, name) ?? wrapper].some(hasMark);
 
     const wrapper: Method = function (...args) {
       // For an `@Sse` method, HandlerWrapper appends the client connection to the arguments.
       const client = args.at(-1) instanceof ClientConnection ? (args.pop() as ClientConnection) : undefined;
-      // Detect an event listener at the first call, because an `@OnEvent` above `@Locked` is applied after `@Locked`.
-      // It marks only the outermost wrapper, which is the method of the class.
-      lockedOptions ??= [wrapper, findMethod(target, name) ?? wrapper].some(isEventListener)
-        ? applyListenerDefaults(declaredOptions)
-        : declaredOptions;
-      return resultHandler({ lockedOptions, operation, instance: this, getLockService, args, client, position }, () =>
-        method.apply(this, args),
+      lockedOptions ??= isMarked(isEventListener) ? applyListenerDefaults(declaredOptions) : declaredOptions;
+      handlesMessages ??= isMarked(isGatewayHandler) || (isMarked(isMessageHandler) && !isMarked(isGrpcMethodHandler));
+      return resultHandler(
+        { lockedOptions, operation, instance: this, getLockService, args, client, handlesMessages, position },
+        () => method.apply(this, args),
       );
     };
     copyMethodMetadata(wrapper, method);

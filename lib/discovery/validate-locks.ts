@@ -1,7 +1,7 @@
 import { Logger } from '@nestjs/common';
 import type { ModulesContainer } from '@nestjs/core';
 import { LockConfigError } from '../errors/lock-config.error.js';
-import { isQueueListener } from '../interop/bull.adapter.js';
+import { isCallbackProcessor, isQueueListener } from '../interop/bull.adapter.js';
 import { GATEWAY_HOOKS, isGateway } from '../interop/websockets.adapter.js';
 import { findMethod } from '../interop/wrap-method.util.js';
 import {
@@ -88,12 +88,20 @@ function getMethodError(
  */
 function getHookError(
   modules: ModulesContainer,
-  { declaration, type, overriddenIn }: DecoratorUsage,
+  { declaration, type, instance, overriddenIn }: DecoratorUsage,
 ): string | undefined {
   const { name } = declaration;
   if (overriddenIn !== undefined) return undefined;
+  const method = Object(Reflect.get(type.prototype, name));
+  // Nest passes no callback to a request-scoped processor.
+  if (instance !== undefined && isCallbackProcessor(method)) {
+    return (
+      `${type.name}.${String(name)} is a Bull processor with a callback, so a busy lock or an outage of the backend ` +
+      'would end the process. Remove that parameter, and return the result or throw the error instead.'
+    );
+  }
   const isHook = GATEWAY_HOOKS.includes(String(name)) && isGateway(modules, type);
-  if (!isHook && !isQueueListener(Object(Reflect.get(type.prototype, name)))) return undefined;
+  if (!isHook && !isQueueListener(method)) return undefined;
   return (
     `${type.name}.${String(name)} is a ${isHook ? 'gateway hook' : 'queue listener'}, which nothing awaits, so a busy ` +
     'lock or an outage of the backend would end the process. Move the lock decorator to a separate method with ' +

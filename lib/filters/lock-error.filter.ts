@@ -290,8 +290,16 @@ interface WebSocketClient {
 function sendException(host: ArgumentsHost, payload: object): void {
   const ws = host.switchToWs();
   const client = ws.getClient<WebSocketClient | undefined>();
-  const data = { cause: { pattern: ws.getPattern(), data: ws.getData<unknown>() }, ...payload };
-  // A WebSocket of the `ws` package also has `emit`, but that method only calls local listeners and sends nothing.
-  if (typeof client?.readyState === 'number') client.send?.(JSON.stringify({ event: 'exception', data }));
-  else client?.emit?.('exception', data);
+  const send = (cause: object): void => {
+    const data = { cause, ...payload };
+    // A WebSocket of the `ws` package also has `emit`, but that method only calls local listeners and sends nothing.
+    if (typeof client?.readyState === 'number') client.send?.(JSON.stringify({ event: 'exception', data }));
+    else client?.emit?.('exception', data);
+  };
+  try {
+    send({ pattern: ws.getPattern(), data: ws.getData<unknown>() });
+  } catch {
+    // The data of a client may be too deep to be serialized, and an error from a filter would end the process.
+    send({ pattern: ws.getPattern() });
+  }
 }

@@ -1,31 +1,39 @@
 import 'reflect-metadata';
+import { ReadableStream } from 'node:stream/web';
 import {
   type CallHandler,
   type ExecutionContext,
+  Logger,
   mixin,
   type NestInterceptor,
   type OnApplicationBootstrap,
   type Type,
 } from '@nestjs/common';
-import { catchError, concatAll, defer, EMPTY, map, Observable, type ObservableInput, throwError } from 'rxjs';
+import { catchError, concatAll, defer, EMPTY, map, Observable, type ObservableInput, tap, throwError } from 'rxjs';
 import type { ForeignOptions, LockKeys } from '../core/api/lock-options.interface.js';
+import { isLockError } from '../errors/is-lock-error.js';
 import { LockConfigError } from '../errors/lock-config.error.js';
 import { formatValue } from '../errors/messages.js';
 import { findGrpcCall, isGrpcStreamHandler } from '../interop/microservices.adapter.js';
 import { ClientConnection, isDisconnectError } from '../invocation/client-connection.js';
 import { injectLockService } from '../invocation/inject-lock-service.util.js';
+import { keepUntilHandled } from '../invocation/keep-until-handled.js';
 import { addLockDeclaration } from '../invocation/lock-declaration.util.js';
 import { type Invocation, LOCKED_OPTION_RULES, resolveLockedOptions } from '../invocation/resolve-invocation.js';
 import { runAsObservable } from '../invocation/result-handlers.js';
-import type { StreamScope } from '../invocation/stream-scope.js';
+import { ignoreErrors, type StreamScope } from '../invocation/stream-scope.js';
 import { isStream } from '../invocation/wrap-stream.js';
 import { FUNCTION_RULE, hasMethod, type OptionRules, validateOptions } from '../utils/validate-options.js';
 import type { LockInterceptorOptions } from './lock-interceptor-options.interface.js';
 import { describeGrpcStreamProblem } from './lock-interceptor.util.js';
 import { getOriginalContext, recordOriginalContexts } from './original-context.js';
-import { callHandlerInScope, detachFromOtherRequest, dispatch, getHandlerLocks } from './track-handler.js';
+import { callHandlerInScope, detachFromOtherRequest, dispatch, getHandlerInfo } from './track-handler.js';
 
 const OPTION_RULES: OptionRules<LockInterceptorOptions> = { ...LOCKED_OPTION_RULES, when: FUNCTION_RULE };
+
+const logger = new Logger('LockModule');
+/** The handlers for which a dropped write has been logged. */
+const reportedHandlers = new WeakSet<object>();
 
 /**
  * Creates an interceptor that runs a handler under a lock, so that requests with the same key run one at a time. Use it
@@ -45,11 +53,15 @@ const OPTION_RULES: OptionRules<LockInterceptorOptions> = { ...LOCKED_OPTION_RUL
  * calls no interceptors, as on services, queue processors and listeners. The startup warns about an interceptor there.
  *
  * The lock is held until the handler's promise, Observable or streamed response has finished. If an inner interceptor
- * emits a promise, the lock is held until that promise has settled, and its result is passed on. If a client of HTTP
- * or gRPC gives up during the wait, or during an upload before the handler, the handler does not run. If an interceptor
+ * emits a promise, the lock is held until that promise has settled, and its result is passed on. If an interceptor
  * abandons a running handler, the lock is held until the handler has finished. The exception is a handler that
  * declares an Observable as its return type: it is unsubscribed, which releases the lock immediately. A result that is
  * not an Observable or a stream is passed on after the lock has been released.
+ *
+ * If a client of HTTP or gRPC gives up during the wait, or during an upload before the handler, the handler does not
+ * run. But an HTTP write with a parsed body is handled if its sender hangs up within the first second of the wait,
+ * unless the handler has `@Res()` or `@Sse()`. The first complete write that a handler drops is logged. A message of a
+ * gateway or of another transport keeps waiting, even if its client leaves or an outer interceptor times out.
  *
  * @param key A string, a list of strings that are locked together, or a function that computes one of these from the
  * ExecutionContext.
@@ -70,6 +82,8 @@ export function LockInterceptor(
   const lockedOptions = resolveLockedOptions(operation, key, lockOptions);
   const { service, configError } = lockedOptions;
   if (configError !== undefined) throw configError;
+  /** Cancels the abandoned wait of a message, so that it is handled only once if an outer interceptor retries it. */
+  const cancelersByMessage = new WeakMap<ExecutionContext, () => void>();
 
   class KeyedLockInterceptor implements NestInterceptor, OnApplicationBootstrap {
     constructor() {
@@ -103,6 +117,7 @@ export function LockInterceptor(
     const grpcCall = findGrpcCall(context);
     if (grpcCall && isGrpcStreamHandler(context.getHandler()))
       throw new LockConfigError(describeGrpcStreamProblem(name));
+    const { methodLocks = [], needsClient = true } = getHandlerInfo(context) ?? {};
     const invocation = {
       lockedOptions: {
         ...lockedOptions,
@@ -112,25 +127,43 @@ export function LockInterceptor(
       instance: interceptor,
       getLockService,
       args: [keyContext],
-      position: { id: context, lowerIds: [context, ...getHandlerLocks(context)] },
-      ...(grpcCall ? { client: ClientConnection.fromGrpcCall(grpcCall) } : getClientAndInput(keyContext)),
+      position: { id: context, lowerIds: [context, ...methodLocks] },
+      ...(grpcCall ? { client: ClientConnection.fromGrpcCall(grpcCall) } : getClientAndInput(keyContext, needsClient)),
     };
     const { client } = invocation;
-    const callHandler = (scope: StreamScope, onPlainResult: () => void) =>
+    const callHandler = (scope: StreamScope, onPlainResult: () => void, onStart: () => void) =>
       callHandlerInScope(context, next, {
         interceptor,
         operation: invocation.operation,
         client,
         scope,
         onPlainResult,
+        onStart,
       }).pipe(
         map((value) => awaitInScope(scope, value)),
         concatAll(),
       );
-    const values = holdBackPlainResult((onPlainResult) =>
-      runAsObservable(invocation, (getScope) => callHandler(getScope(), onPlainResult)),
-    );
-    if (grpcCall === undefined) return values;
+    const run = (onStart: () => void) =>
+      holdBackPlainResult((onPlainResult) =>
+        runAsObservable(invocation, (getScope) => callHandler(getScope(), onPlainResult, onStart)),
+      );
+    if (grpcCall === undefined && ['ws', 'rpc'].includes(context.getType())) {
+      cancelersByMessage.get(context)?.();
+      return keepUntilHandled(invocation.operation, run, (cancel) => cancelersByMessage.set(context, cancel));
+    }
+    let hasStarted = false;
+    const values = run(() => (hasStarted = true));
+    if (grpcCall === undefined) {
+      const reportIfDropped = (error: unknown): void => {
+        if (hasStarted || !client?.isClosed || !client.isCompleteWrite) return;
+        if (isDisconnectError(error) || isLockError(error)) warnDroppedWrite(context);
+      };
+      const cancelIfUnread = (value: unknown): void => {
+        // Over HTTP/2, Fastify would start to read the stream, and then wait forever.
+        if (client?.isClosed && value instanceof ReadableStream) void ignoreErrors(() => value.cancel());
+      };
+      return values.pipe(tap({ next: cancelIfUnread, error: reportIfDropped }));
+    }
     // Nobody waits for the response to a canceled call, and Nest would log the error.
     return values.pipe(
       catchError((error: unknown) =>
@@ -159,6 +192,17 @@ function getHandlerName(context: ExecutionContext): string {
   return `${context.getClass().name}.${context.getHandler().name}`;
 }
 
+function warnDroppedWrite(context: ExecutionContext): void {
+  const handler = getHandlerInfo(context) ?? context.getHandler();
+  if (reportedHandlers.has(handler)) return;
+  reportedHandlers.add(handler);
+  logger.warn(
+    `LockInterceptor of ${getHandlerName(context)}: a client left while its write waited for the lock, and the handler ` +
+      'did not run. If such clients do not retry, use @Locked, which waits for waitMs even without a client. This is ' +
+      'logged once for each handler.',
+  );
+}
+
 /** @throws LockConfigError if `when` returns no boolean, because a missing result must not turn the lock off. */
 function validateCondition(result: unknown, context: ExecutionContext): boolean {
   if (typeof result === 'boolean') return result;
@@ -180,10 +224,10 @@ function awaitInScope(scope: StreamScope, value: unknown): ObservableInput<unkno
  * out, because an unrelated header may contain the text "undefined", and would then disable the check for keys such as
  * `order:undefined`.
  */
-function getClientAndInput(context: ExecutionContext): Pick<Invocation, 'client' | 'input'> {
+function getClientAndInput(context: ExecutionContext, needsClient: boolean): Pick<Invocation, 'client' | 'input'> {
   if (context.getType() !== 'http') return { client: undefined };
   const request = context.switchToHttp().getRequest<Record<string, unknown>>();
-  return { client: new ClientConnection(request), input: [request.params, request.query, request.body] };
+  return { client: new ClientConnection(request, needsClient), input: [request.params, request.query, request.body] };
 }
 
 /**

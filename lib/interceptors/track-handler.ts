@@ -24,6 +24,8 @@ interface HandlerCall {
   readonly client: ClientConnection | undefined;
   /** Called when the handler has returned or resolved with a value that is not an Observable or another stream. */
   readonly onPlainResult: () => void;
+  /** Called when the handler starts, or at once if it has no wrapper that could tell. */
+  readonly onStart: () => void;
 }
 
 interface TrackedHandlerCall extends HandlerCall {
@@ -38,8 +40,10 @@ interface Dispatch {
   readonly calls: TrackedHandlerCall[];
 }
 
-/** Identifies a wrapper of `trackHandler`. */
-interface Tracking {
+/** Describes a handler. Each wrapper of `trackHandler` has its own object, which identifies that wrapper. */
+export interface HandlerInfo {
+  /** Whether the handler may wait for an event of its response, which never comes if the client has already left. */
+  readonly needsClient: boolean;
   /** The lock decorators of the handler. */
   readonly methodLocks: readonly LockDeclaration[];
 }
@@ -87,11 +91,6 @@ export function dispatch(context: ExecutionContext, next: CallHandler): Observab
   return dispatchStorage.run({ context, calls: [...(callsByRequest.get(context) ?? [])] }, () => next.handle());
 }
 
-/** Returns the lock decorators of a request's handler. */
-export function getHandlerLocks(context: ExecutionContext): readonly LockDeclaration[] {
-  return getTracking(context.getHandler())?.methodLocks ?? [];
-}
-
 /** Subscribes to `source` without the locks of the async context, if another request has left that context behind. */
 export function detachFromOtherRequest(context: ExecutionContext, source: Observable<unknown>): Observable<unknown> {
   const inherited = dispatchStorage.getStore();
@@ -118,8 +117,9 @@ export function callHandlerInScope(
   const others = callsByRequest.get(context)?.filter(({ interceptor }) => interceptor !== call.interceptor) ?? [];
   callsByRequest.set(context, [...others, tracked]);
   const values = dispatch(context, next);
-  if (getTracking(context.getHandler()) === undefined) {
+  if (getHandlerInfo(context) === undefined) {
     warnUntracked(context.getHandler(), call.operation);
+    call.onStart();
     return values;
   }
   if (!client?.isUploading) return values;
@@ -136,20 +136,16 @@ export function callHandlerInScope(
  *
  * @param handler The function that has the metadata of the handler. `method` calls it.
  */
-export function trackHandler(
-  type: Type,
-  methodLocks: Tracking['methodLocks'],
-  method: Method,
-  handler: Method,
-): Method {
-  const tracking: Tracking = { methodLocks };
+export function trackHandler(type: Type, info: HandlerInfo, method: Method, handler: Method): Method {
   const wrapper: Method = function (...args) {
     const request = dispatchStorage.getStore();
-    if (request === undefined || getTracking(request.context.getHandler()) !== tracking)
-      return method.apply(this, args);
+    if (request === undefined || getHandlerInfo(request.context) !== info) return method.apply(this, args);
     const calls = request.calls.splice(0);
     for (const { scope } of calls) scope.assertCanStart();
-    for (const call of calls) call.hasStarted = true;
+    for (const call of calls) {
+      call.hasStarted = true;
+      call.onStart();
+    }
     const returned = method.apply(this, args);
     // The query of an ORM is not a Promise, and runs each time that it is awaited.
     const result = calls.length > 0 && hasMethod(returned, 'then') ? Promise.resolve(returned) : returned;
@@ -160,11 +156,11 @@ export function trackHandler(
       else report(result);
     }
     const { context } = request;
-    if (methodLocks.length === 0 || context.getType() !== 'rpc' || !(result instanceof Promise)) return result;
+    if (info.methodLocks.length === 0 || context.getType() !== 'rpc' || !(result instanceof Promise)) return result;
     // Depending on its version, Nest would either never subscribe or never unsubscribe.
     return result.then((value) => (isCanceledGrpcStream(context) ? discardObservable(value) : value));
   };
-  Reflect.defineMetadata(TRACKING_METADATA, tracking, wrapper);
+  Reflect.defineMetadata(TRACKING_METADATA, info, wrapper);
   const interceptors = getInterceptors(handler).flatMap((each) =>
     isContractInterceptor(each) ? [completionInterceptor, each] : [each],
   );
@@ -174,8 +170,9 @@ export function trackHandler(
   return wrapper;
 }
 
-function getTracking(handler: object): Tracking | undefined {
-  return Reflect.getMetadata(TRACKING_METADATA, handler);
+/** Returns the description of a request's handler, or undefined if `trackHandler` has not wrapped it. */
+export function getHandlerInfo(context: ExecutionContext): HandlerInfo | undefined {
+  return Reflect.getMetadata(TRACKING_METADATA, context.getHandler());
 }
 
 function warnUntracked(handler: object, operation: string): void {

@@ -4,7 +4,7 @@ import type { ApplicationConfig, ModulesContainer } from '@nestjs/core';
 import { isResolver } from '../interop/graphql.adapter.js';
 import type { MethodWrapping } from '../interop/method-wrapping.interface.js';
 import { isGrpcMethodHandler } from '../interop/microservices.adapter.js';
-import { getInterceptors, hasGlobalInterceptor, isSseHandler } from '../interop/nest-core.adapter.js';
+import { getInterceptors, hasGlobalInterceptor, isSseHandler, takesResponse } from '../interop/nest-core.adapter.js';
 import { type ClassMethod, getInstanceWrappers, getProviderClass } from '../interop/providers.util.js';
 import { isGateway } from '../interop/websockets.adapter.js';
 import { ClientConnection, isHttpRequest } from '../invocation/client-connection.js';
@@ -12,7 +12,7 @@ import { getLockDeclarations, getMethodLocks } from '../invocation/lock-declarat
 import { acquireBeforeSubscription } from '../invocation/result-handlers.js';
 import { discardObservable } from '../invocation/wrap-stream.js';
 import { isLockInterceptor } from './lock-interceptor.util.js';
-import { trackHandler } from './track-handler.js';
+import { type HandlerInfo, trackHandler } from './track-handler.js';
 
 /**
  * Returns whether a LockInterceptor may apply to all handlers. That is the case if it is a provider, as for
@@ -59,10 +59,17 @@ export function getHandlerWrappings(
         name,
         purpose: 'track',
         isCoveredByClass,
-        wrap: (...methods) => trackHandler(type, getMethodLocks(prototype, name), ...methods),
+        wrap: (...methods) => trackHandler(type, describeHandler(type, classMethod), ...methods),
       });
   }
   return wrappings;
+}
+
+function describeHandler(type: Type, { prototype, name, method }: ClassMethod): HandlerInfo {
+  return {
+    methodLocks: getMethodLocks(prototype, name),
+    needsClient: isSseHandler(method) || takesResponse(type, name),
+  };
 }
 
 /**

@@ -10,13 +10,11 @@
  */
 import 'reflect-metadata';
 import type { ModulesContainer } from '@nestjs/core';
-import { findProvidersWithMethods } from './providers.util.js';
+import { findInstancesWithMethods } from './providers.util.js';
 
 /** Returns the instances that are provided as EventEmitter2, except for mocks. */
 export function findEventEmitters(modules: ModulesContainer): object[] {
-  return findProvidersWithMethods(modules, 'emit', 'emitAsync', 'onAny', 'listenTo').flatMap(({ instance, token }) =>
-    typeof token === 'function' && instance instanceof token ? [Object(instance)] : [],
-  );
+  return findInstancesWithMethods(modules, 'emit', 'emitAsync', 'onAny', 'listenTo');
 }
 
 export function isEventListener(method: object): boolean {

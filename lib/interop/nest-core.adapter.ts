@@ -10,6 +10,7 @@
  * | `imports` of a module, and the order of the modules       | recognizing a lazy module                        |
  * | `INTERCEPTORS_METADATA`                                   | tracking the handlers of a LockInterceptor       |
  * | `SSE_METADATA`                                            | ending the wait of a disconnected `@Sse` client  |
+ * | `ROUTE_ARGS_METADATA`, `RouteParamtypes`                  | recognizing a handler with `@Res()`              |
  * | `PATH_METADATA`                                           | keeping the order of the routes                  |
  * | `addGlobalFilter`, `getGlobalFilters`                     | getting lock errors ahead of a catch-all filter  |
  * | `FILTER_CATCH_EXCEPTIONS`, `getGlobalRequestFilters`      | passing a lock error to another global filter    |
@@ -29,9 +30,11 @@ import {
   OPTIONAL_DEPS_METADATA,
   PATH_METADATA,
   PROPERTY_DEPS_METADATA,
+  ROUTE_ARGS_METADATA,
   SELF_DECLARED_DEPS_METADATA,
   SSE_METADATA,
 } from '@nestjs/common/constants.js';
+import { RouteParamtypes } from '@nestjs/common/enums/route-paramtypes.enum.js';
 import type { ApplicationConfig, ContextId, DiscoveryService, ModulesContainer } from '@nestjs/core';
 import { STATIC_CONTEXT } from '@nestjs/core/injector/constants.js';
 import { REQUEST_CONTEXT_ID } from '@nestjs/core/router/request/request-constants.js';
@@ -154,6 +157,12 @@ export function isRoute(method: object): boolean {
 
 export function isSseHandler(method: object): boolean {
   return Reflect.hasMetadata(SSE_METADATA, method);
+}
+
+/** Returns whether a handler has a parameter with `@Res()`. */
+export function takesResponse(type: Type, name: string): boolean {
+  const parameters = Object.keys(Reflect.getMetadata(ROUTE_ARGS_METADATA, type, name) ?? {});
+  return parameters.some((key) => key.startsWith(`${RouteParamtypes.RESPONSE}:`));
 }
 
 /** Returns the classes in the `@Catch` decorator of a filter. Nest 12 also stores them on the prototype. */

@@ -44,6 +44,13 @@ export function findProvidersWithMethods(modules: ModulesContainer, ...methods: 
   return found;
 }
 
+/** Returns the instances of the providers that `findProvidersWithMethods` finds, except for mocks. */
+export function findInstancesWithMethods(modules: ModulesContainer, ...methods: string[]): object[] {
+  return findProvidersWithMethods(modules, ...methods).flatMap(({ instance, token }) =>
+    typeof token === 'function' && instance instanceof token ? [Object(instance)] : [],
+  );
+}
+
 /** Returns the class that Nest instantiates for a wrapper, or undefined for a value, a factory or an alias. */
 export function getProviderClass({ metatype, inject }: InstanceWrapper): Type | undefined {
   return !inject && typeof metatype === 'function' && metatype.prototype !== undefined ? (metatype as Type) : undefined;

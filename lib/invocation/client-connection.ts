@@ -18,6 +18,8 @@ export interface HttpRequest {
   readonly stream?: Connection;
   readonly socket?: Connection;
   readonly headers?: Readonly<Record<string, unknown>>;
+  readonly method?: string;
+  readonly complete?: boolean;
   readonly readableEnded?: boolean;
 }
 
@@ -28,6 +30,9 @@ export function isHttpRequest(value: unknown): value is HttpRequest {
 
 /** The status that nginx logs for a request whose client has disconnected. */
 const CLIENT_CLOSED_REQUEST = 499;
+const READ_METHODS = ['GET', 'HEAD', 'OPTIONS', 'QUERY', 'SEARCH', 'TRACE'];
+/** A sender that hangs up within this many milliseconds wants no response. A later one has timed out, and may retry. */
+const FIRE_AND_FORGET_MS = 1_000;
 
 /** Returns whether `ClientConnection.onDisconnect` has created this error. */
 export function isDisconnectError(error: unknown): boolean {
@@ -39,7 +44,11 @@ export class ClientConnection {
   private readonly request: HttpRequest;
   private readonly connection: Connection | undefined;
 
-  constructor(request: HttpRequest) {
+  /** @param needsClient Whether the handler may never end if it starts after the client has left. */
+  constructor(
+    request: HttpRequest,
+    private readonly needsClient = true,
+  ) {
     this.request = request.raw ?? request;
     this.connection = this.request.stream ?? this.request.socket;
   }
@@ -64,6 +73,12 @@ export class ClientConnection {
     return hasBody && readableEnded === false;
   }
 
+  /** Whether the request may change data, and has arrived completely. */
+  get isCompleteWrite(): boolean {
+    const { complete, method = 'GET' } = this.request;
+    return !READ_METHODS.includes(method) && (complete === true || !this.isUploading);
+  }
+
   get isClosed(): boolean {
     return this.connection?.destroyed === true;
   }
@@ -80,6 +95,16 @@ export class ClientConnection {
     if (this.isClosed) onClose();
     else connection?.once?.('close', onClose);
     return () => connection?.removeListener?.('close', onClose);
+  }
+
+  /** Works like `onDisconnect`, but ignores the sender of a write that hangs up within `FIRE_AND_FORGET_MS`. */
+  onCancel(abort: (reason: HttpException) => void): () => void {
+    // Node.js discards an unread body when the connection closes.
+    if (this.needsClient || !this.isCompleteWrite || this.isUploading) return this.onDisconnect(abort);
+    const startedAt = performance.now();
+    return this.onDisconnect((reason) => {
+      if (performance.now() - startedAt >= FIRE_AND_FORGET_MS) abort(reason);
+    });
   }
 
   /** Works like `onDisconnect`, and emits the error. */

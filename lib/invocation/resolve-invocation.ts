@@ -103,8 +103,10 @@ export interface Invocation {
    * `args`.
    */
   readonly input?: readonly unknown[];
-  /** The connection of the HTTP client, if any. The call stops waiting for the lock when the client disconnects. */
+  /** The connection of the HTTP client, if any. The call stops waiting for the lock when the client cancels it. */
   readonly client: ClientConnection | undefined;
+  /** Whether a `@Locked` method handles messages. See `keepUntilHandled`. */
+  readonly handlesMessages?: boolean;
   readonly position: StackPosition;
 }
 

@@ -3,6 +3,7 @@ import type { Lock } from '../core/api/lock.interface.js';
 import { LockConfigError } from '../errors/lock-config.error.js';
 import { onAbort } from '../utils/abort.js';
 import type { ClientConnection } from './client-connection.js';
+import { keepUntilHandled } from './keep-until-handled.js';
 import { type Invocation, resolveInvocation } from './resolve-invocation.js';
 import { type LockedCall, runUnlessBusy } from './run-unless-busy.js';
 import { StreamScope } from './stream-scope.js';
@@ -74,7 +75,7 @@ async function runWithAbortableWait(
 ) {
   const { options } = call;
   const abort = (reason: unknown): void => waitController.abort(reason);
-  const listenerRemovers = [client?.onDisconnect(abort), options.signal && onAbort(options.signal, abort)];
+  const listenerRemovers = [client?.onCancel(abort), options.signal && onAbort(options.signal, abort)];
   try {
     return await runUnlessBusy({ ...call, options: { ...options, signal: waitController.signal } }, callback);
   } finally {
@@ -115,6 +116,14 @@ const startersByObservable = new WeakMap<object, () => Promise<unknown>>();
 
 /** Works like `runAsObservable`. If the call has a client, `acquireBeforeSubscription` accepts its result. */
 function runAsEventStream(invocation: Invocation, body: Body): Observable<unknown> {
+  if (invocation.handlesMessages && !invocation.client) {
+    return keepUntilHandled(invocation.operation, (onStart) =>
+      runAsObservable(invocation, (getScope) => {
+        onStart();
+        return body(getScope);
+      }),
+    );
+  }
   const events = runAsObservable(invocation, body);
   if (invocation.client)
     startersByObservable.set(events, () => runAsPromise(invocation, deferBody(body)).then(toObservable));

@@ -1,13 +1,20 @@
-import type { Server as HttpServer, ServerResponse } from 'node:http';
+import type { IncomingMessage, Server as HttpServer, ServerResponse } from 'node:http';
 import type { Http2ServerResponse, ServerHttp2Session, ServerHttp2Stream } from 'node:http2';
 import { Server, type Socket } from 'node:net';
 // This clock and these timers stay real when a test of the application fakes the global ones.
 import { performance } from 'node:perf_hooks';
 import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises';
 import { getOpenResponse } from '../interop/node-http.adapter.js';
+import { isSocketIoPoll } from '../interop/websockets.adapter.js';
 import { TransientMap } from '../utils/transient-map.js';
 
 type Response = ServerResponse | Http2ServerResponse;
+
+interface OpenRequest {
+  readonly method: string;
+  readonly url: string;
+  readonly response: ServerResponse | ServerHttp2Stream;
+}
 
 export interface DrainOptions {
   /**
@@ -66,7 +73,7 @@ class OpenSockets {
 export class HttpDrainer {
   private readonly sockets = new OpenSockets();
   private readonly sessions = new TransientMap<ServerHttp2Session, ServerHttp2Session>();
-  private readonly streams = new TransientMap<ServerHttp2Stream, ServerHttp2Stream>();
+  private readonly streams = new TransientMap<ServerHttp2Stream, OpenRequest>();
   /** When the most recent connections were accepted, the oldest first. */
   private readonly acceptTimes: number[] = [];
   /** The time at which idle connections are closed. A new request may postpone this deadline. */
@@ -84,20 +91,24 @@ export class HttpDrainer {
     });
     server.on('secureConnection', (socket: Socket) => this.sockets.add(socket));
     server.on('session', (session: ServerHttp2Session) => {
-      trackUntilClosed(this.sessions, session);
-      session.on('stream', (stream) => trackUntilClosed(this.streams, stream));
+      trackUntilClosed(this.sessions, session, session);
+      session.on('stream', (stream, { ':method': method = '', ':path': url = '' }) =>
+        trackUntilClosed(this.streams, stream, { method, url, response: stream }),
+      );
     });
   }
 
   /**
    * Drains the server. Resolves when all requests have received their responses, or when `signal` aborts. Does not wait
-   * for the end of streamed responses.
+   * for the end of streamed responses, or for the long polls of Socket.IO.
+   *
+   * @returns The method and the path of each request without a response. The query is left out, as it may be secret.
    */
   async drain(
     signal: AbortSignal,
     { nextRequestMs = IDLE_TIMEOUT_MS, freesIdlePort }: DrainOptions = {},
-  ): Promise<void> {
-    if (!this.server.listening) return;
+  ): Promise<string[]> {
+    if (!this.server.listening) return [];
     this.protectUnsentResponses();
     if (!(freesIdlePort && this.isIdle())) await this.acceptPendingConnections(signal);
     // Prepend the listener, because the listener of the application may respond synchronously.
@@ -127,26 +138,35 @@ export class HttpDrainer {
     this.server.closeIdleConnections?.();
     // Node.js does not treat unused connections as idle, and would wait for their first request.
     for (const socket of this.sockets.values()) if (isUnused(socket)) socket.destroy();
+    const unanswered = this.getRequestsInProgress().filter(({ response }) => !response.headersSent);
+    return unanswered.map(({ method, url }) => `${method} ${url.split('?')[0]}`);
   }
 
   private isIdle(): boolean {
     const recentCount = this.acceptTimes.filter((time) => this.now() - time < 1_000).length;
     if (recentCount === BUSY_CONNECTIONS_PER_SECOND) return false;
-    return !this.hasRequestInProgress() && !this.sockets.values().some(isUnused);
+    return this.getRequestsInProgress().length === 0 && !this.sockets.values().some(isUnused);
   }
 
   private getOpenResponses(): ServerResponse[] {
     return this.sockets.values().flatMap((socket) => getOpenResponse(socket) ?? []);
   }
 
-  /** A request whose response is being streamed does not count as in progress. */
-  private hasRequestInProgress(): boolean {
-    return [...this.getOpenResponses(), ...this.streams.values()].some(shouldWaitForResponse);
+  /** A long poll of Socket.IO, and a request whose response is being streamed, do not count as in progress. */
+  private getRequestsInProgress(): OpenRequest[] {
+    const requests = this.getOpenResponses().map((response) => {
+      // Express removes the path of a mounted router from `url`.
+      const { method = '', url = '', originalUrl = url }: IncomingMessage & { originalUrl?: string } = response.req;
+      return { method, url: originalUrl, response };
+    });
+    return [...requests, ...this.streams.values()].filter(
+      ({ method, url, response }) => shouldWaitForResponse(response) && !isSocketIoPoll(method, url),
+    );
   }
 
   /** Returns whether a request is in progress, or may still arrive on an open connection. */
   private hasPendingRequests(polledAt: number): boolean {
-    if (this.hasRequestInProgress()) return true;
+    if (this.getRequestsInProgress().length > 0) return true;
     const sockets = this.sockets.values();
     const waitMs = sockets.some(isUnused) ? FIRST_REQUEST_TIMEOUT_MS : 0;
     return sockets.length > 0 && polledAt < this.idleDeadline + waitMs;
@@ -208,11 +228,12 @@ export class HttpDrainer {
   }
 }
 
-function trackUntilClosed<T extends { once(event: 'close', listener: () => void): unknown }>(
-  items: TransientMap<T, T>,
+function trackUntilClosed<T extends { once(event: 'close', listener: () => void): unknown }, Value>(
+  items: TransientMap<T, Value>,
   item: T,
+  value: Value,
 ): void {
-  items.set(item, item);
+  items.set(item, value);
   item.once('close', () => items.delete(item));
 }
 

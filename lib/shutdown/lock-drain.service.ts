@@ -8,6 +8,10 @@ import {
 import type { HttpAdapterHost, ModulesContainer } from '@nestjs/core';
 import { INTERNALS } from '../core/api/internals.js';
 import { getLockModules, getLockServices } from '../discovery/get-lock-modules.util.js';
+import { quote } from '../errors/messages.js';
+import { findCaches } from '../interop/cache-manager.adapter.js';
+import { findEventBuses } from '../interop/cqrs.adapter.js';
+import { wrapMethod } from '../interop/wrap-method.util.js';
 import { type DrainOptions, HttpDrainer } from './http-drainer.js';
 
 /**
@@ -25,6 +29,7 @@ const WITHOUT_SIGNAL: DrainOptions = { freesIdlePort: true };
 export class LockDrainService implements OnApplicationBootstrap, BeforeApplicationShutdown, OnApplicationShutdown {
   private readonly logger = new Logger('LockModule');
   private httpDrainer: HttpDrainer | undefined;
+  private readonly postponedHooks: (() => unknown)[] = [];
 
   constructor(
     private readonly modules: ModulesContainer,
@@ -35,6 +40,12 @@ export class LockDrainService implements OnApplicationBootstrap, BeforeApplicati
     if (!this.isEnabled) return;
     const server: unknown = this.adapterHost.httpAdapter?.getHttpServer();
     if (server instanceof Server) this.httpDrainer = new HttpDrainer(server);
+    // These providers would stop before the drain, whose requests and locked methods still need them.
+    for (const provider of [...findEventBuses(this.modules), ...findCaches(this.modules)]) {
+      wrapMethod(provider, 'onModuleDestroy', 'postpone', (hook) => () => {
+        this.postponedHooks.push(() => hook.call(provider));
+      });
+    }
   }
 
   // Draining in `onModuleDestroy` would be too early, because the hooks of other modules may need locks. A later hook
@@ -52,12 +63,17 @@ export class LockDrainService implements OnApplicationBootstrap, BeforeApplicati
     );
     // Nest waits for the remaining requests when it closes the server.
     abortController.abort();
-    await httpDrained;
+    const [first, ...others] = (await httpDrained) ?? [];
+    if (first === undefined) return;
+    const requests = others.length === 0 ? quote(first) : `${quote(first)} and ${others.length} more`;
+    this.logger.warn(`drainMs is over, and the shutdown continues while these requests have no response: ${requests}.`);
   }
 
   // The consumers of queues stop in this hook too, and their jobs need locks until then.
   async onApplicationShutdown(): Promise<void> {
     await Promise.all(getLockServices(this.modules).map((service) => service.close()));
+    const results = await Promise.allSettled(this.postponedHooks.splice(0).map(async (hook) => hook()));
+    for (const result of results) if (result.status === 'rejected') this.logger.error(result.reason);
   }
 
   /** One LockModule can turn draining off, because all of them share the server. */

@@ -14,14 +14,14 @@ import {
   Saga,
 } from '@nestjs/cqrs';
 import { EventEmitter2, EventEmitterModule, OnEvent } from '@nestjs/event-emitter';
-import { OnQueueCompleted } from '@nestjs/bull';
+import { OnQueueCompleted, Process } from '@nestjs/bull';
 import { OnQueueEvent, OnWorkerEvent } from '@nestjs/bullmq';
 import { ScheduleModule, Timeout } from '@nestjs/schedule';
 import { Test } from '@nestjs/testing';
 import { WebSocketGateway } from '@nestjs/websockets';
 import { map, type Observable } from 'rxjs';
 import { currentTick, Locked, LockModule, LockService, OnOneInstance, WithoutOverlapping } from 'nestjs-locked';
-import { captureError, flushEventLoop, startApp, until } from '../support/applications/apps.js';
+import { captureError, flushEventLoop, getStartupProblems, startApp, until } from '../support/applications/apps.js';
 import { getResult } from './call-rules/checked-call.js';
 import { traced } from './call-rules/ways-in.js';
 
@@ -286,6 +286,21 @@ it('a lock decorator on a gateway hook or on a queue listener fails the start, a
     'Rooms.handleDisconnect is a gateway hook',
   ]);
   expect(problems[0]).toMatch(/separate method .* in a try block/);
+});
+
+it('a lock decorator on a Bull processor fails the start if that takes a callback', async () => {
+  class Imports {
+    @Process('callback')
+    @Locked('import')
+    async withCallback(_job: unknown, _done: () => void): Promise<void> {}
+
+    @Process('promise')
+    @Locked('import')
+    async withPromise(_job: unknown): Promise<void> {}
+  }
+  expect(await getStartupProblems({ imports: [LockModule.forRoot()], providers: [Imports] })).toEqual([
+    expect.stringMatching(/^Imports\.withCallback .*Remove that parameter/),
+  ]);
 });
 
 it('an application starts with a mock in the place of the EventBus', async () => {

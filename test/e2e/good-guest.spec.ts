@@ -147,7 +147,8 @@ describe('code that uses no lock', () => {
     responses.push(await sendMessage(app, 'ping'));
     app.get(EventBus).publish(new Pinged());
     const instances = types.map((type) => ({
-      keys: Reflect.ownKeys(app.get(type)),
+      // The one exception is the hook of the EventBus, which is postponed until after the drain.
+      keys: Reflect.ownKeys(app.get(type)).filter((key) => type !== EventBus || key !== 'onModuleDestroy'),
       hasOriginalPrototype: Object.getPrototypeOf(app.get(type)) === type.prototype,
     }));
     const eventCount = app.get(PingedHandler).count;

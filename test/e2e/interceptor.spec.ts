@@ -306,26 +306,6 @@ it('keeps the lock for an emitted promise that waits behind a rejected one', asy
 });
 
 describe('the disconnection of an HTTP client', () => {
-  it('removes its waiting request from the queue without an error, and the next one is served', async () => {
-    const log = new LogCollector();
-    const { send, locks } = await open(log);
-    const other = await locks.acquire('cart:ann');
-    const client = new AbortController();
-    const gone = captureError(send('/cart', post('ann', client.signal)));
-    await until(async () => (await getQueueCounts(locks, 'cart:ann')).waiters === 1);
-    const next = send('/cart', post('ann'));
-    await until(async () => (await getQueueCounts(locks, 'cart:ann')).waiters === 2);
-    client.abort();
-    await gone;
-    await until(async () => (await getQueueCounts(locks, 'cart:ann')).waiters === 1);
-    expect(room.entryCount).toBe(0);
-    room.open();
-    await other.release();
-    expect((await next).status).toBe(201);
-    expect(room.entryCount).toBe(1);
-    expect(log.errors).toEqual([]);
-  });
-
   it('keeps its request out of the queue if a guard still runs', async () => {
     @Injectable()
     class SlowGuard implements CanActivate {

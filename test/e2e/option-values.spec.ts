@@ -287,6 +287,10 @@ describe('an address or a client in place of the options of a backend', () => {
     expect(() => new Backend(SECRET_URL as never)).toThrow(form);
   });
 
+  it('is refused among the options of ioredis, which would ignore it', () => {
+    expect(() => new RedisBackend({ options: { url: SECRET_URL } as never })).toThrow('new RedisBackend({ url })');
+  });
+
   it('is refused with the option client', () => {
     expect(() => new RedisBackend(new Redis({ lazyConnect: true }) as never)).toThrow('new RedisBackend({ client })');
     expect(() => new MongoBackend(new MongoClient('mongodb://a') as never)).toThrow('new MongoBackend({ client })');

@@ -140,6 +140,9 @@ function resolveConnection(options: Partial<Record<ConnectionOption, unknown>>):
     throw new LockConfigError('RedisBackend needs exactly one of url, options and client');
   const value = options[optionName];
   if (optionName === 'url') return { url: normalizeRedisUrl(value) };
+  // ioredis would ignore this property, and connect to localhost.
+  if (optionName === 'options' && Reflect.get(Object(value), 'url') !== undefined)
+    throw new LockConfigError('RedisBackend: ioredis has no option url. Write new RedisBackend({ url }).');
   return { [optionName]: value } as unknown as RedisConnectionOptions;
 }
 
