@@ -17,9 +17,9 @@ export interface LockModuleOptions extends Omit<LockManagerOptions, 'backend' | 
    */
   readonly drainOnShutdown?: boolean | undefined;
   /**
-   * Whether this process runs the ticks of `@OnOneInstance` and JobScheduler, and competes in `@LeaderElection`. Set it
-   * to false in a script that imports the application's module. One LockModule turns them off for the whole
-   * application. Default: true.
+   * Whether this process runs the ticks of `@OnOneInstance` and JobScheduler, and competes in `@LeaderElection` and
+   * `runAsLeader`. Set it to false in a script that imports the application's module. One LockModule turns them off for
+   * the whole application. Default: true.
    */
   readonly backgroundTasks?: boolean | undefined;
   /**

@@ -1,10 +1,13 @@
-import type { Provider } from '@nestjs/common';
+import { Logger, type Provider } from '@nestjs/common';
+import { ModulesContainer } from '@nestjs/core';
 import { MemoryBackend } from './backends/memory/memory.backend.js';
 import type { LockManagerOptions } from './core/api/lock-options.interface.js';
 import { MANAGER_OPTION_RULES } from './core/api/options.js';
 import type { LockBackend } from './core/contract/lock-backend.interface.js';
 import { getApplicationName } from './discovery/application-name.util.js';
+import { runsBackgroundTasks } from './discovery/runs-background-tasks.js';
 import { LockConfigError } from './errors/lock-config.error.js';
+import { quote } from './errors/messages.js';
 import { provideOnce } from './interop/provide-once.util.js';
 import type { LockModuleExtras, LockModuleOptions } from './lock-module-options.interface.js';
 import { LOCK_MODULE_NAME, LOCK_MODULE_OPTIONS } from './lock.constants.js';
@@ -35,12 +38,12 @@ export function createLockProviders(name: string): Provider[] {
     { provide: LOCK_MODULE_NAME, useValue: name },
     provideOnce({
       provide: getLockServiceToken(name),
-      inject: [LOCK_MODULE_OPTIONS],
-      useFactory: async (options: LockModuleOptions) => {
+      inject: [LOCK_MODULE_OPTIONS, ModulesContainer],
+      useFactory: async (options: LockModuleOptions, modules: ModulesContainer) => {
         const managerOptions = createManagerOptions(options, name);
         // A missing driver cannot heal, so it fails the startup, which stops a rolling deployment.
         await managerOptions.backend.loadDriver?.();
-        const service = new LockService(managerOptions);
+        const service = new LockService(managerOptions, { mayLead: (key) => mayLead(modules, key) });
         // This makes the backend warn of its server's settings. The application starts even if the server is down.
         if (process.env['NODE_ENV'] === 'production') managerOptions.backend.verify?.().catch(() => undefined);
         return service;
@@ -70,6 +73,13 @@ function createManagerOptions(options: LockModuleOptions, name: string): LockMan
   // This default takes precedence over `npm_package_name`, so that a replica has the same name whether npm or node
   // starts it.
   return { ...rest, backend, name, isInTransaction, application: rest.application ?? getApplicationName() };
+}
+
+/** Returns whether the application competes in elections, and logs the reason if it does not. */
+function mayLead(modules: ModulesContainer, key: string): boolean {
+  if (runsBackgroundTasks(modules)) return true;
+  new Logger('LockModule').log(`Does not compete to lead ${quote(key)}, because backgroundTasks is false`);
+  return false;
 }
 
 function createDefaultBackend(name: string): LockBackend {

@@ -63,6 +63,11 @@ import { Runtime } from './runtime/runtime.js';
 import { acquireChannel, holdChannel, type LockTrace, traceCall } from './runtime/tracing.js';
 import { TrackedCall } from './runtime/tracked-call.js';
 
+/** The simulation replaces the clock and the random numbers, and LockModule applies its option `backgroundTasks`. */
+interface Dependencies extends ClockDependencies {
+  readonly mayLead?: (key: string) => boolean;
+}
+
 const NO_OPTIONS: RunOptions = Object.freeze({});
 const keepRequest: RequestAdapter = (_key, request) => request;
 
@@ -85,6 +90,7 @@ export class LockManager {
   private readonly defaultAcquireRequest: LockRequest;
   /** The resolved options of `run`, cached for frozen option objects such as those of a `@Locked` method. */
   private readonly runRequestCache = new WeakMap<RunOptions, LockRequest>();
+  private readonly mayLead: (key: string) => boolean;
   private readonly origin: EventOrigin;
   private readonly runtime: Runtime;
   private readonly lifecycle: Lifecycle;
@@ -94,10 +100,11 @@ export class LockManager {
   private readonly queues = new TransientMap<string, LocalQueue>();
 
   constructor(options: LockManagerOptions);
-  /** @internal The simulation replaces the clock and the random numbers. */
-  constructor(options: LockManagerOptions, dependencies: ClockDependencies);
-  constructor(options: LockManagerOptions, dependencies: ClockDependencies = {}) {
-    const { clock = systemClock, random = systemRandom } = dependencies;
+  /** @internal */
+  constructor(options: LockManagerOptions, dependencies: Dependencies);
+  constructor(options: LockManagerOptions, dependencies: Dependencies = {}) {
+    const { clock = systemClock, random = systemRandom, mayLead = () => true } = dependencies;
+    this.mayLead = mayLead;
     this.options = resolveManagerOptions(options);
     const { backend } = options;
     this.defaultAcquireRequest = resolveLockRequest({}, this.options, false);
@@ -217,7 +224,9 @@ export class LockManager {
    * ```
    *
    * Resolves when `body` returns while this process is still the leader, when `options.signal` aborts, or when the lock
-   * manager closes. If the backend does not respond, this method keeps retrying.
+   * manager closes. If the backend does not respond, this method keeps retrying. If `body` has seen `lock.held` as
+   * false, as it is for a moment after a clock jump, its return counts as a loss. With `backgroundTasks: false` in a
+   * LockModule, this process is never elected.
    *
    * If `body` throws, or the backend refuses its configuration, this process competes again after one second. So use
    * `run` for work that must not be repeated. LockService logs the error, and LockManager emits a process warning.
@@ -233,7 +242,10 @@ export class LockManager {
     maybeBody?: Body<unknown>,
   ): Promise<void> {
     const { options = NO_OPTIONS, body } = resolveCallbackArguments('runAsLeader', optionsOrBody, maybeBody);
-    await runAsLeader(this, this.runtime, key, options, body, (error) => this.logLeaderError(error, key, options));
+    await runAsLeader(this, this.runtime, key, options, body, {
+      mayLead: () => this.mayLead(key),
+      logError: (error) => this.logLeaderError(error, key, options),
+    });
   }
 
   /**

@@ -69,7 +69,7 @@ function* getModuleErrors(lockModules: readonly ImportedLockModule[]): Iterable<
 
 /** Returns the reason why every call of a method would fail, or undefined if the method is configured correctly. */
 function getMethodError(
-  { declaration, module, instance, overriddenIn }: DecoratorUsage,
+  { declaration, module, type, instance, overriddenIn }: DecoratorUsage,
   lockModules: readonly ImportedLockModule[],
 ): string | undefined {
   const { service, configError } = declaration;
@@ -79,7 +79,7 @@ function getMethodError(
   const isImported = lockModules.some(({ name }) => name === service);
   const hasService = instance === undefined ? isImported : hasLockService(instance, service);
   if (hasService) return undefined;
-  const advice = isImported ? getInjectionAdvice(service) : getImportAdvice(service);
+  const advice = isImported ? getInjectionAdvice(service, type.prototype) : getImportAdvice(service);
   return `${describeMissingService(`${declaration.operation} in ${module}`, service)} ${advice}`;
 }
 

@@ -2,9 +2,14 @@ import 'reflect-metadata';
 import { Inject, Optional } from '@nestjs/common';
 import type { LockManager } from '../core/lock-manager.js';
 import { LockConfigError } from '../errors/lock-config.error.js';
+import { walkPrototypeChain } from '../interop/wrap-method.util.js';
 import { DEFAULT_MODULE_NAME } from '../lock.constants.js';
 import { getLockServiceToken } from '../lock.service.js';
+import { getLockDeclarations } from './lock-declaration.util.js';
 import { MockSubstitute } from './mock-substitute.js';
+
+const FACTORY_ADVICE =
+  'If you need the factory, pass it the LockService, and call locks.run(key, callback) in place of the decorator.';
 
 /** An instance with the lock services that Nest has injected into it. */
 type Instance = Readonly<Record<symbol, LockManager | undefined>> | undefined;
@@ -37,7 +42,7 @@ export function injectLockService(
     // The startup validation finds most other causes, so the advice for tests comes first.
     throw new LockConfigError(
       `${describeMissingService(operation, name)} In a test, call attachLockService(instance, new NoopLockService()) ` +
-        `of nestjs-locked/testing. In an application: ${getInjectionAdvice(name)} A constructor cannot call the ` +
+        `of nestjs-locked/testing. In an application: ${getInjectionAdvice(name, prototype)} A constructor cannot call the ` +
         'method: call it in onModuleInit.',
     );
   };
@@ -63,12 +68,13 @@ export function getImportAdvice(name: string): string {
   return `Import ${formatModuleImport(name)} in the root module, or with isGlobal: false in the module of the class.`;
 }
 
-/** Returns all that an application must do so that Nest injects the lock service with this name. */
-export function getInjectionAdvice(name: string): string {
+/** Returns all that an application must do so that Nest injects the lock service with this name into a class. */
+export function getInjectionAdvice(name: string, prototype: object): string {
+  const declarations = walkPrototypeChain(prototype).flatMap(getLockDeclarations);
+  const { factoryAdvice = FACTORY_ADVICE } = declarations.find((each) => each.factoryAdvice !== undefined) ?? {};
   return (
-    'Nest must create the instance, so replace new, useFactory or useValue with providers: [TheClass]. If you need ' +
-    'the factory, pass it the LockService, and call locks.run(key, callback) in place of the decorator. Otherwise, ' +
-    `check the module. ${getImportAdvice(name)} Its options must not depend on the class.`
+    'Nest must create the instance, so replace new, useFactory or useValue with providers: [TheClass]. ' +
+    `${factoryAdvice} Otherwise, check the module. ${getImportAdvice(name)} Its options must not depend on the class.`
   );
 }
 

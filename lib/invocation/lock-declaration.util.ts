@@ -32,6 +32,8 @@ export interface LockDeclaration {
   readonly isReentrant?: boolean;
   /** The error for an invalid key or option, or undefined if all are valid. */
   readonly configError: LockConfigError | undefined;
+  /** What to do if a factory creates the instance, if that differs from the advice for `@Locked`. */
+  readonly factoryAdvice?: string;
   /** Makes the checks of a feature. A function that several declarations share is called once. */
   readonly validate?: (usages: readonly DecoratorUsage[]) => StartupProblems;
 }

@@ -53,7 +53,7 @@ export function runOnStack(
     context.extendTo(upper.context);
     lock.stackOn(upper.lock, upper);
   }
-  if (upperLocks.every((upper) => upper.lock.held)) return body(lock);
+  if (upperLocks.every((upper) => upper.lock.isConfirmed)) return body(lock);
   return Promise.all(upperLocks.map((upper) => renewUnlessHeld(upper.lock))).then(() => {
     for (const each of stack) each.lock.assertHeld();
     return body(lock);
@@ -62,5 +62,5 @@ export function runOnStack(
 
 /** Confirms a lock after a clock jump. That takes two renewals if one was already in flight. */
 async function renewUnlessHeld(lock: LockHandle): Promise<void> {
-  for (let count = 0; count < 2 && !lock.held && lock.loss === undefined; count += 1) await lock.renewAndWait();
+  for (let count = 0; count < 2 && !lock.isConfirmed && lock.loss === undefined; count += 1) await lock.renewAndWait();
 }

@@ -6,6 +6,7 @@ import { CronTime } from 'cron';
 import {
   currentTick,
   JobScheduler,
+  LeaderElection,
   LockConfigError,
   LockModule,
   LockService,
@@ -13,7 +14,14 @@ import {
   type ScheduledJobOptions,
 } from 'nestjs-locked';
 import { MemoryBackend } from 'nestjs-locked/memory';
-import { captureError, CriticalSection, LogCollector, startApp } from '../support/applications/apps.js';
+import {
+  captureError,
+  CriticalSection,
+  getQueueCounts,
+  held,
+  LogCollector,
+  startApp,
+} from '../support/applications/apps.js';
 
 const SECOND = 1_000;
 const MINUTE = 60_000;
@@ -320,4 +328,30 @@ describe('JobScheduler', () => {
     await expect(scheduler.set('report', EACH_TEN_SECONDS, record)).rejects.toThrow(message);
     await expect(scheduler.remove('report')).rejects.toThrow(message);
   });
+});
+
+it('starts jobs and leaders once in a microservice that calls init() before listen()', async () => {
+  // The TCP server needs the real `nextTick`.
+  jest.useFakeTimers({ now: Date.now(), doNotFake: ['nextTick'] });
+  @Injectable()
+  @LeaderElection('poller')
+  class Poller {
+    bootstraps = 0;
+    onApplicationBootstrap = (): number => (this.bootstraps += 1);
+    onLeadershipAcquired(): void {}
+  }
+  const providers = [provideReport(EACH_TEN_SECONDS), Poller];
+  const module = await Test.createTestingModule({ imports: [LockModule.forRoot({ backend })], providers }).compile();
+  const app = module.createNestMicroservice({ options: { host: '127.0.0.1', port: 0 }, logger: false });
+  try {
+    await app.init();
+    await app.listen();
+    await pass(10 * SECOND);
+    await app.get(JobScheduler).remove('report');
+    await pass(MINUTE);
+    expect([app.get(Poller).bootstraps, runs]).toEqual([2, ['06:00:10']]);
+    expect(await getQueueCounts(app.get(LockService), 'poller')).toEqual(held);
+  } finally {
+    await Promise.all([app.close(), pass(MINUTE)]);
+  }
 });

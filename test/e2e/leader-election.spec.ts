@@ -1,7 +1,8 @@
 import { once } from 'node:events';
-import { beforeEach, describe, expect, it } from '@jest/globals';
+import { beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { Injectable, type Type } from '@nestjs/common';
 import {
+  getLockServiceToken,
   LeaderElection,
   type Lock,
   LockModule,
@@ -12,6 +13,7 @@ import {
 import { MemoryBackend } from 'nestjs-locked/memory';
 import { TestingBackend } from 'nestjs-locked/testing';
 import { flushEventLoop, LogCollector, startApp, until } from '../support/applications/apps.js';
+import { trackPromise } from '../support/backends/test-cluster.js';
 
 let steps: string[] = [];
 beforeEach(() => {
@@ -158,5 +160,35 @@ describe('@LeaderElection', () => {
       onLeadershipAcquired(): void {}
     }
     await expect(replica(new MemoryBackend(), Leader)).rejects.toThrow(message);
+  });
+});
+
+describe.each(['default', 'other'])('runAsLeader() of the service %s with backgroundTasks: false', (name) => {
+  async function start() {
+    const log = new LogCollector();
+    const imports = [LockModule.forRoot({ backgroundTasks: false }), LockModule.forRoot({ name: 'other' })];
+    const app = await startApp({ imports }, log);
+    return { app, locks: app.get<LockService>(getLockServiceToken(name)), lines: jest.spyOn(log, 'log').mock.calls };
+  }
+
+  it('logs one line, and stays pending until its signal aborts or the application closes', async () => {
+    const { app, locks, lines } = await start();
+    const [body, stop] = [jest.fn(), new AbortController()];
+    const calls = [locks.runAsLeader('a', { signal: stop.signal }, body), locks.runAsLeader('b', body)];
+    const tracked = calls.map((call) => trackPromise(call));
+    await flushEventLoop();
+    expect(tracked.map(({ state }) => state)).toEqual(['pending', 'pending']);
+    expect(lines.map(String)).toEqual(['a', 'b'].map((key) => expect.stringMatching(`"${key}".*backgroundTasks`)));
+    stop.abort();
+    await calls[0];
+    await app.close();
+    await calls[1];
+    expect(body).not.toHaveBeenCalled();
+  });
+
+  it('checks its arguments', async () => {
+    const { locks } = await start();
+    await expect(locks.runAsLeader('', () => undefined)).rejects.toThrow('key');
+    await expect(locks.runAsLeader('a', { leaseMs: -1 }, () => undefined)).rejects.toThrow('leaseMs');
   });
 });

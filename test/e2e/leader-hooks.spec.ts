@@ -21,10 +21,11 @@ let app: INestApplication;
 let lock: Lock;
 /** The calls of the hooks in the first term, each with its second since the start of that term. */
 let steps: string[];
+let terms: number;
 
 beforeEach(() => {
   freezeTime();
-  [backend, log, steps] = [new TestingBackend(), new LogCollector(), []];
+  [backend, log, steps, terms] = [new TestingBackend(), new LogCollector(), [], 0];
 });
 
 const sleep = (seconds: number): Promise<void> => new Promise((resolve) => setTimeout(resolve, seconds * 1_000));
@@ -43,6 +44,7 @@ async function lead(work: Work, options: LockModuleOptions = {}): Promise<void> 
   @LeaderElection('poller')
   class Poller implements OnLeadershipAcquired, OnLeadershipLost {
     async onLeadershipAcquired(given: Lock): Promise<void> {
+      terms += 1;
       if (first !== undefined) return;
       first = lock = given;
       await work.start(given.signal);
@@ -159,4 +161,35 @@ it('a loss during a deployment does not postpone the stop hook beyond the close'
   await backend.revoke('poller');
   await advanceSeconds(60);
   expect([steps, log.errors]).toEqual([['stops at 10', 'returns at 10', 'stops at 10'], [OVERDUE_ERROR]]);
+});
+
+describe.each<[string, () => Promise<unknown>]>([
+  ['a loss', () => backend.revoke('poller')],
+  ['release()', () => lock.release()],
+])('after %s outside of a shutdown', (_name, end) => {
+  it.each([0, 1_000])('a drainMs of %i does not make the hooks overlap', async (drainMs) => {
+    await lead({ start: () => sleep(9) }, { drainMs });
+    await end();
+    await advanceSeconds(60);
+    expect([steps, log.errors]).toEqual([['returns at 9', 'stops at 9'], []]);
+  });
+
+  it('no timer ends the term of a pending start hook, and the error says so', async () => {
+    await lead({ start: () => sleep(600) });
+    await end();
+    await advanceSeconds(599);
+    expect([terms, log.errors]).toEqual([
+      1,
+      [expect.stringContaining('does not compete again until the hook returns')],
+    ]);
+    await advanceSeconds(5);
+    expect(terms).toBe(2);
+  });
+});
+
+it('a short drainMs still ends the wait for the start hook in a deployment', async () => {
+  await lead(createLoop(), { drainMs: 1_000 });
+  await deploy();
+  await advanceSeconds(60);
+  expect(steps).toEqual(['stops at 1', 'returns at 1', 'stops at 1']);
 });

@@ -18,7 +18,10 @@ export class BackupsService {
     const obsolete = new Set(this.jobScheduler.list().filter((k) => k.startsWith('backup:')));
     for (const { tenant, cron } of await this.schedules.findAll()) {
       obsolete.delete(`backup:${tenant}`);
-      await this.jobScheduler.set(`backup:${tenant}`, { cron }, () => this.backUp(tenant));
+      // One invalid schedule must not keep the others from loading.
+      await this.jobScheduler
+        .set(`backup:${tenant}`, { cron }, () => this.backUp(tenant))
+        .catch((error) => this.logger.error(error));
     }
     for (const key of obsolete) await this.jobScheduler.remove(key);
   }

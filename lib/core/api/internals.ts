@@ -32,6 +32,11 @@ export interface LockInternals {
   onEnd(listener: (loss: LockLostError | undefined) => void): () => void;
   /** Like `onEnd`, but ignores `requestStop`. */
   onOwnershipEnd(listener: (loss: LockLostError | undefined) => void): () => void;
+  /**
+   * Calls `listener` whenever `held` or `remainingMs` tells some code that this lock is not held, although it has been
+   * neither lost nor released. That happens after a clock jump, until a renewal confirms the lock.
+   */
+  onSeenAsNotHeld(listener: () => void): void;
   /** Keeps the key locked, even after `release`, until the returned function is called. Call that function once. */
   retain(): () => void;
   /** Records the loss and aborts the lock's signal. It does not release the lock. Later calls do nothing. */

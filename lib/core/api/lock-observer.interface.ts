@@ -38,10 +38,14 @@ export interface Call {
   readonly key: string | undefined;
 }
 
-/** A term of `runAsLeader` that has ended with an error of its body. */
-export interface LeaderFailure {
+/** One call of the body of `runAsLeader`. */
+export interface LeaderTerm {
   readonly key: string;
   readonly operation: string | undefined;
+}
+
+/** A term that has ended with an error of its body. */
+export interface LeaderFailure extends LeaderTerm {
   readonly error: unknown;
   /** How long the term has lasted, in milliseconds. */
   readonly ledMs: number;
@@ -60,6 +64,10 @@ export interface LockObserver {
   /** The backend has confirmed that it keeps the key of a lost lock until that lock is released. */
   onKeptAfterLoss?(key: string): void;
   onLeaderFailed?(failure: LeaderFailure): void;
+  /** A leader has stepped down or must stop. Its process does not compete until the body has returned. */
+  onLeaderStopping?(term: LeaderTerm): void;
+  /** Follows `onLeaderStopping` when the body has returned or thrown. */
+  onLeaderStopped?(term: LeaderTerm): void;
   /** `drainMs` is over, and callers still hold these locks. */
   onOverdue?(locks: readonly ObservedLock[]): void;
   /** The application may soon close a client that it has lent to the backend. Locks are still granted. */

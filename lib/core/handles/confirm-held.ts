@@ -18,9 +18,9 @@ export async function confirmHeld(runtime: Runtime, lock: LockHandle, request: L
     waiter.watchSignalAndDeadline(stopWaiting, (isGraceOver) => isGraceOver && stopWaiting());
     lock.onEnd(stopWaiting);
     // A renewal that was already in flight may have been sent before the clock jump, so a second one may be needed.
-    void lock.renewAndWait().then(() => (lock.held ? stopWaiting() : lock.renewAndWait().then(stopWaiting)));
+    void lock.renewAndWait().then(() => (lock.isConfirmed ? stopWaiting() : lock.renewAndWait().then(stopWaiting)));
   });
-  if (lock.held && !request.signal?.aborted) return;
+  if (lock.isConfirmed && !request.signal?.aborted) return;
   if (!request.signal?.aborted) lock.recordFailure(lock.createEarlyLossError());
   void lock.release();
   request.signal?.throwIfAborted();

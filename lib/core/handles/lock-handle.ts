@@ -48,6 +48,7 @@ export abstract class LockHandle implements Lock, LockInternals {
   private endListeners: Set<EndListener> | undefined = undefined;
   private ownershipListeners: Set<EndListener> | undefined = undefined;
   private finishListeners: (() => void)[] | undefined = undefined;
+  private notHeldListeners: (() => void)[] | undefined = undefined;
   /** The locks that are declared above this one on the same method. */
   private upperLocks: LockHandle[] | undefined = undefined;
   private maxHoldTimer: Timer | undefined = undefined;
@@ -103,12 +104,20 @@ export abstract class LockHandle implements Lock, LockInternals {
     return this.remainingMs > 0;
   }
 
+  /** Like `held`, for the package itself, whose reads must not end the term of a leader. */
+  get isConfirmed(): boolean {
+    return !this.released && this.checkRemainingMs() > 0;
+  }
+
   get ownsKeys(): boolean {
     return !this.released && this.checkOwnedMs() > 0;
   }
 
   get remainingMs(): number {
-    return this.released ? 0 : this.checkRemainingMs();
+    if (this.released) return 0;
+    const remainingMs = this.checkRemainingMs();
+    if (remainingMs === 0 && this.lossError === undefined) this.notifyNotHeldListeners();
+    return remainingMs;
   }
 
   get signal(): AbortSignal {
@@ -221,6 +230,10 @@ export abstract class LockHandle implements Lock, LockInternals {
     return () => this.ownershipListeners?.delete(listener);
   }
 
+  onSeenAsNotHeld(listener: () => void): void {
+    (this.notHeldListeners ??= []).push(listener);
+  }
+
   /** Calls `listener` when the lock is finished, which it must not be yet. */
   onFinished(listener: () => void): void {
     (this.finishListeners ??= []).push(listener);
@@ -311,7 +324,7 @@ export abstract class LockHandle implements Lock, LockInternals {
 
   /** Returns what a logger prints. */
   toJSON(): object {
-    return { key: this.key, held: this.held };
+    return { key: this.key, held: this.isConfirmed };
   }
 
   [INSPECT](): object {
@@ -336,6 +349,12 @@ export abstract class LockHandle implements Lock, LockInternals {
     const { endListeners } = this;
     this.endListeners = undefined;
     endListeners?.forEach((listener) => listener(this.lossError));
+  }
+
+  /** The code of a nested call is also that of its caller, so the listeners of the caller's lock are told too. */
+  private notifyNotHeldListeners(): void {
+    this.notHeldListeners?.forEach((listener) => listener());
+    for (const lock of this.retainedLocks) lock.notifyNotHeldListeners();
   }
 
   private notifyOwnershipListeners(): void {

@@ -57,7 +57,7 @@ export class MultiKeyAcquisition {
         else this.giveUpPlace(lock);
       }
       const composite = new CompositeLockHandle(runtime, held, keys.toSorted(), this.waitedMs);
-      if (!composite.held) await confirmHeld(runtime, composite, request);
+      if (!composite.isConfirmed) await confirmHeld(runtime, composite, request);
       return composite;
     } catch (error) {
       // Report the time that the call has waited for all keys, not only for the last one.

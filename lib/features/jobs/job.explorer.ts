@@ -1,10 +1,10 @@
 import { Logger, type OnApplicationBootstrap, type OnModuleDestroy } from '@nestjs/common';
 import type { ModulesContainer } from '@nestjs/core';
 import type { LockExplorer } from '../../discovery/lock.explorer.js';
+import { runsBackgroundTasks } from '../../discovery/runs-background-tasks.js';
 import { ScheduleAdapter } from './interop/schedule.adapter.js';
 import { getEffectiveUsages, isJobUsage, type JobUsage } from './scheduling/job-declaration.js';
 import { JobScheduler } from './scheduling/job-scheduler.js';
-import { runsBackgroundTasks } from './scheduling/runs-background-tasks.js';
 import { setExploredClasses, warnNeverRuns } from './scheduling/watch-instances.js';
 
 /** How long the bootstrap hooks may delay the leader elections before a warning is logged. */
@@ -18,6 +18,7 @@ export class JobExplorer implements OnApplicationBootstrap, OnModuleDestroy {
   private readonly logger = new Logger('LockModule');
   private usages: readonly JobUsage[] = [];
   private bootstrapTimer: NodeJS.Timeout | undefined;
+  private hasStarted = false;
 
   constructor(
     private readonly modules: ModulesContainer,
@@ -29,10 +30,13 @@ export class JobExplorer implements OnApplicationBootstrap, OnModuleDestroy {
   /** Starts the jobs first, because a job can fail the startup, and a failed application must not keep a leader. */
   onApplicationBootstrap(): void {
     clearTimeout(this.bootstrapTimer);
+    // Nest calls the startup hooks of a microservice twice if the application calls `init()` before `listen()`.
+    if (this.hasStarted) return;
     const usages = getEffectiveUsages(this.usages);
     const jobs = usages.filter(({ declaration }) => declaration.kind === 'on-one-instance');
     for (const { declaration, instance } of jobs) declaration.start?.(instance, this.modules);
     JobScheduler.of(this.modules).start(new Set(jobs.map(({ declaration, instance }) => declaration.getKey(instance))));
+    this.hasStarted = true;
     if (!runsBackgroundTasks(this.modules)) return;
     for (const { declaration, instance } of usages)
       if (declaration.kind === 'leader') declaration.start?.(instance, this.modules);

@@ -112,3 +112,13 @@ it('adds and removes the jobs of a database on all replicas', async () => {
   await advanceSeconds(65);
   expect(log.getMessages(BackupsService)).toEqual(['Backing up acme']);
 });
+
+it('loads the schedules of the other tenants if one is invalid', async () => {
+  const schedules = new SchedulesRepository();
+  const providers = [BackupsService, { provide: SchedulesRepository, useValue: schedules }];
+  const app = await startTwoReplicas({ imports: [ScheduleModule.forRoot()], providers });
+  await schedules.save('february', '0 0 30 2 *');
+  await schedules.save('acme', '* * * * *');
+  await app.get(BackupsService).loadSchedules();
+  expect(app.get(JobScheduler).list()).toEqual(['backup:acme']);
+});

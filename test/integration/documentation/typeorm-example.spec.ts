@@ -2,10 +2,12 @@
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from '@jest/globals';
 import { Module } from '@nestjs/common';
-import { LockModule } from 'nestjs-locked';
+import { LockManager, LockModule } from 'nestjs-locked';
 import { RedisBackend } from 'nestjs-locked/redis';
+import { fence } from 'nestjs-locked/transactions';
 import { DataSource } from 'typeorm';
 import { CreateFences1798761600000 } from '../../../docs/snippets/fence/create-fences.migration.js';
+import { FenceCleanupService } from '../../../docs/snippets/fence/postgres/fence-cleanup.service.js';
 import { Wallet } from '../../../docs/snippets/fence/wallet.entity.js';
 import { FencedWalletsService } from '../../../docs/snippets/fence/fenced-wallets.service.js';
 import { TestProcess } from '../../support/processes/test-process.js';
@@ -45,6 +47,24 @@ it('loses no deposit with fence(), after the migration', async () => {
     await dataSource.runMigrations();
     expect((await Promise.all([wallets.deposit(1, 1), wallets.deposit(1, 1)])).toSorted()).toEqual([1, 2]);
   }).finally(() => dataSource.destroy());
+});
+
+it.each(['shop', 'My-Shop'])('migrates and cleans up the table that fence() uses in the schema %s', async (schema) => {
+  await postgres.admin.query(`CREATE SCHEMA "${schema}"`);
+  const options = { schema, migrations: [CreateFences1798761600000], migrationsRun: true };
+  const dataSource = await new DataSource({ type: 'postgres', url: postgres.url, ...options }).initialize();
+  const locks = new LockManager({ backend: new RedisBackend({ url: redis.url }), leaseMs: 600_000 });
+  const table = `"${schema}".nestjs_locked_fences`;
+  try {
+    for (const key of ['new', 'old']) await locks.run(key, () => dataSource.transaction((manager) => fence(manager)));
+    await dataSource.query(`UPDATE ${table} SET updated_at = now() - interval '31 days' WHERE lock_key = 'old'`);
+    await new FenceCleanupService(dataSource).deleteUnusedFences();
+    expect(await dataSource.query(`SELECT lock_key FROM ${table}`)).toEqual([{ lock_key: 'new' }]);
+    await dataSource.undoLastMigration();
+    await expect(dataSource.query(`SELECT 1 FROM ${table}`)).rejects.toThrow('does not exist');
+  } finally {
+    await Promise.all([locks.close(), dataSource.destroy()]);
+  }
 });
 
 it('loses no deposit of two applications, and saves the wallet in the transaction of the fence', async () => {

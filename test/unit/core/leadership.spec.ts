@@ -5,7 +5,7 @@ import { type Lock, LockConfigError, LockManager, type LockManagerOptions } from
 import { MemoryBackend } from '../../../lib/entries/memory.js';
 import { trackPromise, TestCluster } from '../../support/backends/test-cluster.js';
 import { until } from '../../support/time/until.js';
-import { flushPromises } from '../../support/time/virtual-clock.js';
+import { flushPromises, VirtualClock } from '../../support/time/virtual-clock.js';
 
 describe('lead', () => {
   const backend = new MemoryBackend();
@@ -95,6 +95,17 @@ describe('lead', () => {
     );
     await world.clock.advance(10_000);
     expect([terms, leading.state]).toEqual([1, 'fulfilled']);
+  });
+
+  it('keeps a process that may not lead alive, so that a script does not exit as if it had done its work', async () => {
+    const [clock, stop] = [new VirtualClock(), new AbortController()];
+    const locks = new LockManager({ backend }, { clock, mayLead: () => false });
+    const leading = locks.runAsLeader('a', { signal: stop.signal }, () => undefined);
+    await flushPromises();
+    expect(clock.keepsProcessAlive).toBe(true);
+    stop.abort();
+    await leading;
+    expect(clock.keepsProcessAlive).toBe(false);
   });
 
   it('ends when its signal aborts, while it leads and while it waits', async () => {

@@ -74,6 +74,8 @@ export interface ProcessReport {
   readonly pauses: { readonly count: number; readonly longestMs: number; readonly lastAgoMs?: number | undefined };
   /** For each key, the latest term of the last five minutes in which this process has failed as the leader. */
   readonly leaderFailures: readonly ReportedLeaderFailure[];
+  /** The terms whose code keeps this process out of an election. A stored report omits the list if it is empty. */
+  readonly overdueLeaders?: readonly OverdueLeader[] | undefined;
   /**
    * How long the backend took to store a report: the duration of the faster of the last two writes. It is undefined
    * until two writes in a row have succeeded.
@@ -138,33 +140,41 @@ export interface ReportedLeaderFailure {
   readonly agoMs: number;
 }
 
-const LIST_NAMES = ['waiting', 'holding', 'examples', 'leaderFailures'] as const;
-type Lists = Pick<ProcessReport, (typeof LIST_NAMES)[number]>;
+/** A leader whose code has not returned, although its term ended `agoMs` before the report was written. */
+export interface OverdueLeader {
+  readonly key: string;
+  readonly operation?: string | undefined;
+  readonly agoMs: number;
+}
+
+const LIST_NAMES = ['waiting', 'holding', 'examples', 'leaderFailures', 'overdueLeaders'] as const;
 
 /**
  * Serializes a report as JSON. Drops the list entries that do not fit into the size limit, and adds them to `omitted`.
  * Earlier entries have priority.
  */
 export function serializeReport(report: ProcessReport): string {
-  const lists: { [Name in keyof Lists]: Lists[Name][number][] } = {
+  const lists: { [Name in (typeof LIST_NAMES)[number]]: NonNullable<ProcessReport[Name]>[number][] } = {
     waiting: [],
     holding: [],
     examples: [],
     leaderFailures: [],
+    overdueLeaders: [],
   };
   const serialize = (operations: readonly OperationReport[]): string => {
     const omitted = {
       waiting: report.omitted.waiting + countOrdinaryWaiters(report.waiting) - countOrdinaryWaiters(lists.waiting),
       holding: report.omitted.holding + report.holding.length - lists.holding.length,
     };
-    return JSON.stringify({ format: FORMAT_VERSION, ...report, ...lists, omitted, operations });
+    const overdueLeaders = report.overdueLeaders?.length ? lists.overdueLeaders : undefined;
+    return JSON.stringify({ format: FORMAT_VERSION, ...report, ...lists, overdueLeaders, omitted, operations });
   };
-  const maxLength = Math.max(...LIST_NAMES.map((name) => report[name].length));
+  const maxLength = Math.max(...LIST_NAMES.map((name) => report[name]?.length ?? 0));
   let bytes = Buffer.byteLength(serialize([]));
   // Add entries from the lists in round-robin order, so that one long list cannot use up all of the space.
   for (let index = 0; index < maxLength; index += 1) {
     for (const name of LIST_NAMES) {
-      const entry = report[name][index];
+      const entry = report[name]?.[index];
       const entryBytes = entry === undefined ? 0 : countBytes(entry) + 1;
       if (entry === undefined || bytes + entryBytes > MAX_REPORT_BYTES) continue;
       bytes += entryBytes;

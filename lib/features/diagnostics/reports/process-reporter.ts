@@ -1,17 +1,20 @@
 import { clearInterval, setInterval } from 'node:timers';
 import { INTERNAL_KEY_PREFIX } from '../../../core/api/keys.js';
 import type { LocalKey, LockManagerInternals } from '../../../core/api/lock-manager-internals.interface.js';
-import type { LeaderFailure, LockObserver, Loss } from '../../../core/api/lock-observer.interface.js';
+import type { LeaderFailure, LeaderTerm, LockObserver, Loss } from '../../../core/api/lock-observer.interface.js';
 import type { ProcessInfo } from '../../../core/api/process-info.js';
 import { overwriteRecord } from '../../../core/contract/overwrite-record.js';
+import { getLeaderStopTimeoutMs } from '../../../core/run-as-leader.js';
 import { wasPaused } from '../../../errors/lock-lost.error.js';
 import { VERSION } from '../../../utils/version.js';
 import { describeError } from '../../jobs/records/describe-error.js';
+import { BLOCKING_WARNING_MS } from '../../jobs/records/job-record.js';
 import { CallCounter } from './call-counter.js';
 import { HISTORY_WINDOW_MS } from './operation-report.js';
 import {
   countOrdinaryWaiters,
   type HoldingCaller,
+  type OverdueLeader,
   type ProcessReport,
   type ProcessSnapshot,
   type ProcessState,
@@ -86,6 +89,8 @@ export class ProcessReporter implements LockObserver {
   private pauses: { readonly endedAt: number; readonly ms: number }[] = [];
   /** The last failure of each key, the latest first. */
   private leaderFailures: readonly (LeaderFailure & { readonly at: number })[] = [];
+  /** The terms that have ended while their code is still running, each with the time of its end. */
+  private readonly stoppingTerms = new Map<LeaderTerm, number>();
   private readonly calls: CallCounter;
   private writeInFlight: Promise<void> | undefined = undefined;
   private lastReportSent: Promise<void> | undefined = undefined;
@@ -123,6 +128,14 @@ export class ProcessReporter implements LockObserver {
     const others = this.leaderFailures.filter(({ key }) => key !== failure.key);
     const at = this.source.taskRuntime.clock.now();
     this.leaderFailures = [{ ...failure, at }, ...others].slice(0, MAX_LEADER_FAILURES);
+  }
+
+  onLeaderStopping(term: LeaderTerm): void {
+    this.stoppingTerms.set(term, this.source.taskRuntime.clock.now());
+  }
+
+  onLeaderStopped(term: LeaderTerm): void {
+    this.stoppingTerms.delete(term);
   }
 
   onStopping(): void {
@@ -174,12 +187,13 @@ export class ProcessReporter implements LockObserver {
   }
 
   /**
-   * Whether the service has had a lock, a response or a call since its last report. The key of a finished tick does
-   * not count, because a job keeps it locked for minutes. Other keys that `minHoldMs` keeps locked do count:
+   * Whether the service has had a lock, a leader, a response or a call since its last report. The key of a finished
+   * tick does not count, because a job keeps it locked for minutes. Other keys that `minHoldMs` keeps locked do count:
    * without a report, a reader could not tell them from keys whose holder hangs.
    */
   private get isWorking(): boolean {
     const { localState } = this.source;
+    if (this.stoppingTerms.size > 0) return true;
     if (this.calls.callCount !== this.lastCallCount || localState.responseCount !== this.lastResponseCount) return true;
     for (const { key, isIdle } of localState.listKeys())
       if (!(key.startsWith(INTERNAL_KEY_PREFIX) && isIdle)) return true;
@@ -305,8 +319,17 @@ export class ProcessReporter implements LockObserver {
           ledMs: Math.round(ledMs),
           agoMs: Math.round(now - at),
         })),
+      overdueLeaders: this.collectOverdueLeaders(now),
       latencyMs: this.latencyMs,
     };
+  }
+
+  private collectOverdueLeaders(now: number): OverdueLeader[] {
+    // `drainMs` may be infinite.
+    const timeoutMs = Math.min(getLeaderStopTimeoutMs(this.source.drainMs), BLOCKING_WARNING_MS);
+    return [...this.stoppingTerms]
+      .map(([term, since]) => ({ ...term, agoMs: Math.round(now - since) }))
+      .filter(({ agoMs }) => agoMs >= timeoutMs);
   }
 
   private collectCallers(now: number, refusedKeys: ReadonlySet<string>): Callers {

@@ -14,6 +14,7 @@ import { detectFailingOperations } from './rules/operation.rules.js';
 import {
   detectFailedLeaders,
   detectNamespaceMismatch,
+  detectOverdueLeaders,
   detectPauses,
   detectSilentProcesses,
   detectVersionMismatch,
@@ -38,6 +39,7 @@ const RULES: readonly Rule[] = [
   detectFailingOperations,
   detectPauses,
   detectSlowBackend,
+  detectOverdueLeaders,
   detectFailedLeaders,
   detectFutureCursors,
   detectScheduleConflicts,

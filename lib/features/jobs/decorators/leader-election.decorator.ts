@@ -7,7 +7,7 @@ import { captureConfigError, resolveLockedOptions } from '../../../invocation/re
 import { DEFAULT_MODULE_NAME } from '../../../lock.constants.js';
 import { MODULE_NAME_RULE, type OptionRules, validateOptions } from '../../../utils/validate-options.js';
 import { createKeyResolver, type ProviderKey } from '../scheduling/create-key-resolver.js';
-import { getJobDeclarations, type JobDeclaration } from '../scheduling/job-declaration.js';
+import { FACTORY_ADVICE, getJobDeclarations, type JobDeclaration } from '../scheduling/job-declaration.js';
 import type { LeaderElectionOptions, OnLeadershipAcquired } from '../scheduling/leader-election.interface.js';
 import { type Leader, runElection } from '../scheduling/run-election.js';
 import { validateJobs } from '../scheduling/validate-jobs.js';
@@ -64,6 +64,7 @@ export function LeaderElection<Provider>(
       service,
       configError: optionsError ?? resolveLockedOptions(operation, key, options).configError,
       getKey,
+      factoryAdvice: FACTORY_ADVICE,
       validate: validateJobs,
       start: (leader) =>
         void runElection(getLockService(leader), getKey(leader), leader as Leader, { operation, ...leaderOptions }),

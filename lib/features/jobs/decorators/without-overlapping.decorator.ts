@@ -9,7 +9,7 @@ import { type JobDecorator, createWithoutOverlappingDecorator } from '../schedul
  * This decorator does not select a replica. Add `@OnOneInstance()` if each tick should run only once.
  *
  * A run holds the lock of `key`, so other code can lock that key to stay out of the job. Without `key`, the decorator
- * takes the key of the `@OnOneInstance` of its method.
+ * takes the key of the `@OnOneInstance` of its method. An override repeats the decorator, and may call `super`.
  *
  * After a crash, ticks are skipped until the lease of the crashed replica has expired, because the other replicas
  * cannot know whether that replica is still running the job.

@@ -9,6 +9,7 @@ import { describeError } from '../records/describe-error.js';
 import { isCursorInFuture, type JobRecord, type OutcomeEntry, type RunEntry } from '../records/job-record.js';
 import {
   describeFutureCursor,
+  describeHangingRuns,
   describeOtherApplication,
   describeOutcome,
   describeOverdueTick,
@@ -16,15 +17,17 @@ import {
 } from '../records/job.messages.js';
 import { type CronSchedule, formatTickName } from '../schedules/cron-schedule.js';
 import type { JobDefinition } from './job-definition.interface.js';
-import type { StartWindow, Transition } from './job-transitions.js';
+import { MAX_RUNNING, type StartWindow, type Transition } from './job-transitions.js';
 import { SkipMonitor } from './skip-monitor.js';
+
+type WarningTopic = 'application' | 'schedule' | 'cursor' | 'hanging-runs';
 
 /** Emits the events of one job and writes its log lines. It decides nothing. */
 export class JobReporter {
   private readonly runtime: TaskRuntime;
   private readonly skipMonitor: SkipMonitor;
   private readonly createdAt: number;
-  private readonly loggedWarnings = new Set<'application' | 'schedule' | 'cursor'>();
+  private readonly loggedWarnings = new Set<WarningTopic>();
   /** The first tick that has become due since the last successful update. */
   private pendingTick: { readonly time: number; readonly deadline: number } | undefined;
   private hasLoggedOutage = false;
@@ -44,7 +47,8 @@ export class JobReporter {
   }
 
   /** Reports the outcomes that this replica has written. */
-  reportTransition({ record, toReport }: Transition, schedule: CronSchedule | undefined): void {
+  reportTransition({ evicted, record, toReport }: Transition, schedule: CronSchedule | undefined): void {
+    if (evicted !== undefined) this.warnOnce('hanging-runs', describeHangingRuns(this.definition.name, MAX_RUNNING));
     for (const entry of toReport) {
       if (entry.outcome !== 'skipped' || entry.isReplaced) this.reportOutcome(entry);
       else {
@@ -147,7 +151,7 @@ export class JobReporter {
     });
   }
 
-  private warnOnce(topic: 'application' | 'schedule' | 'cursor', message: string): void {
+  private warnOnce(topic: WarningTopic, message: string): void {
     if (this.loggedWarnings.has(topic)) return;
     this.loggedWarnings.add(topic);
     this.definition.logger.warn(message);

@@ -4,6 +4,7 @@
  */
 import type { TickOutcome } from '../../../core/api/lock-event.interface.js';
 import {
+  BLOCKING_WARNING_MS,
   GRACE_PERIOD_MS,
   type JobRecord,
   LATEST_OUTCOME_COUNT,
@@ -45,6 +46,8 @@ export interface Transition {
   readonly started: readonly RunEntry[];
   /** The new entries of `recent` that the writer reports. */
   readonly toReport: readonly OutcomeEntry[];
+  /** The entry of `running` that has made room for the new one. Its run is still in progress. */
+  readonly evicted?: RunEntry;
   /** Before this time, the writer does not write the transition, but waits and decides again. */
   readonly notBefore?: number;
 }
@@ -169,7 +172,11 @@ function decideTicks(
   ];
   const run = createRun(latest, writer);
   if (record.running.length < MAX_RUNNING) return addEntries(next, [run], earlier);
-  return addEntries(next, [], [...earlier, { ...run, outcome: 'skipped' }]);
+  // Runs that hang must not end the job. The oldest stays, so that the diagnostics show since when it has hung.
+  const [, evicted] = record.running;
+  if (evicted === undefined || writer.now - evicted.startedAt < BLOCKING_WARNING_MS)
+    return addEntries(next, [], [...earlier, { ...run, outcome: 'skipped' }]);
+  return { ...addEntries({ ...next, running: record.running.toSpliced(1, 1) }, [run], earlier), evicted };
 }
 
 /**

@@ -322,6 +322,7 @@ export class Job implements JobContext {
   private observe(record: JobRecord): void {
     this.hasSeenFasterClock ||= showsFasterClock(record, this.now);
     this.reporter.checkRecord(record);
+    this.runner.endUnlistedHeartbeats(record);
     this.crashDetector.watch();
     this.watchOtherSchedule(record);
   }

@@ -8,7 +8,7 @@ import { isLockError } from '../../../errors/is-lock-error.js';
 import { retry } from '../../../utils/retry.js';
 import { sleep } from '../../../utils/sleep.js';
 import { describeError } from '../records/describe-error.js';
-import { GRACE_PERIOD_MS, type RunEntry } from '../records/job-record.js';
+import { GRACE_PERIOD_MS, type JobRecord, type RunEntry } from '../records/job-record.js';
 import { POLL_INTERVAL_MS } from './crash-detector.js';
 import type { JobDefinition } from './job-definition.interface.js';
 import type { JobReporter } from './job-reporter.js';
@@ -43,6 +43,8 @@ export interface WonRun {
 /** Takes the lock of a run that this replica has won, calls the method, and records the outcome. */
 export class TickRunner {
   private readonly runtime: TaskRuntime;
+  /** The controller that ends the heartbeats of each run in progress, by the ID of its entry. */
+  private readonly heartbeats = new Map<string, AbortController>();
 
   constructor(
     private readonly locks: LockManager,
@@ -59,6 +61,7 @@ export class TickRunner {
     const { entry } = run;
     const pendingCall = this.runtime.addPendingCall();
     const heartbeat = new AbortController();
+    this.heartbeats.set(entry.id, heartbeat);
     const heartbeats = runtime.runDetached(() => sendHeartbeats(runtime, entry, heartbeat.signal));
     const cancelAs =
       (outcome: TickOutcome): Decision =>
@@ -99,12 +102,22 @@ export class TickRunner {
       void runtime.runDetached(async () => {
         await this.updateUntilDone(recordOutcome);
         this.store.forgetRun(entry);
-        heartbeat.abort();
+        this.endHeartbeats(entry.id);
         await heartbeats;
         pendingWrite.done();
         if (!run.ticksEvery(RECHECK_DELAY_MS)) await this.recheckRecord();
       });
     }
+  }
+
+  /** Ends the heartbeats of the runs that the record no longer lists, because no replica reads them. */
+  endUnlistedHeartbeats({ running }: JobRecord): void {
+    for (const id of this.heartbeats.keys()) if (!running.some((run) => run.id === id)) this.endHeartbeats(id);
+  }
+
+  private endHeartbeats(id: string): void {
+    this.heartbeats.get(id)?.abort();
+    this.heartbeats.delete(id);
   }
 
   /**

@@ -6,6 +6,7 @@
  * | `source`, `realDate`, `getNextDateFrom`     | the planned times                          |
  * | `second`, `minute`, … `dayOfWeek` (private) | the planned times                          |
  * | `timeZone`, `utcOffset` (optional)          | the planned times                          |
+ * | `sendAt`                                    | the time zone of a job that names none     |
  * | `_getNextDateFrom`                          | refusing `cron` 2 and `@nestjs/schedule` 3 |
  */
 import { LockConfigError } from '../../../errors/lock-config.error.js';
@@ -22,15 +23,27 @@ export interface CronTime {
   readonly realDate: boolean;
   readonly timeZone?: string | undefined;
   readonly utcOffset?: number | undefined;
-  getNextDateFrom(start: Date, zone: unknown): { zone: { offset(time: number): number } };
+  sendAt(): { zone: LuxonZone };
+  getNextDateFrom(start: Date, zone: unknown): { zone: LuxonZone };
 }
+
+interface LuxonZone {
+  /** The name of the local zone comes from `Intl`, which may know none. */
+  readonly name: string | undefined;
+  /** Returns the UTC offset in minutes. */
+  offset(time: number): number;
+  formatOffset(time: number, format: 'short'): string;
+}
+
+/** A time zone, and the label that it has in the name of a schedule. */
+type LabeledZone = readonly [timeZone: TimeZone, label: string];
 
 type CronTimeClass = new (expression: string, timeZone?: string, utcOffset?: number) => CronTime;
 
 const schedules = new WeakMap<CronTime, CronSchedule>();
 const timeZones = new Map<string | number, TimeZone>();
-/** The time zone of the process. Cached, because reading it from `Intl` is slow. */
-let systemTimeZone: string | undefined;
+/** The zone of the jobs that name none, for each loaded `CronTime` class. Cached, because `sendAt` is slow. */
+const defaultZones = new WeakMap<object, LabeledZone>();
 
 /**
  * Returns the schedule of a cron job. Calls with the same `CronTime` return the same object.
@@ -40,13 +53,7 @@ let systemTimeZone: string | undefined;
 export function createCronSchedule(cronTime: CronTime): CronSchedule {
   let schedule = schedules.get(cronTime);
   if (schedule === undefined) {
-    // `cron` treats an offset of 0 as if no offset were set, so replace an offset of 0 with 'UTC'.
-    const zoneOrOffset = getTimeZone(cronTime) || 'UTC';
-    schedule = new ZonedCronSchedule(
-      readExpression(cronTime),
-      loadTimeZone(cronTime, zoneOrOffset),
-      String(zoneOrOffset),
-    );
+    schedule = new ZonedCronSchedule(readExpression(cronTime), ...getTimeZone(cronTime));
     schedules.set(cronTime, schedule);
   }
   return schedule;
@@ -112,12 +119,38 @@ function readField(cronTime: object, name: string): number[] {
   );
 }
 
+function getTimeZone(cronTime: CronTime): LabeledZone {
+  const given = cronTime.timeZone ?? cronTime.utcOffset;
+  if (given === undefined) return getDefaultZone(cronTime);
+  // `cron` treats an offset of 0 as if no offset were set, so replace an offset of 0 with 'UTC'.
+  const zoneOrOffset = given || 'UTC';
+  return [loadTimeZone(cronTime, zoneOrOffset), String(zoneOrOffset)];
+}
+
 /**
- * Returns the time zone of a job, or its UTC offset in minutes. Falls back to the time zone of the process, because
- * `cron` 3 does not store that default.
+ * Returns the zone in which `cron` runs a job that names none. Version 3 follows the local clock, and does not store
+ * that default. The name of the zone is only a label, because `Intl` may report a wrong one.
  */
-function getTimeZone({ timeZone, utcOffset }: CronTime): string | number {
-  return timeZone ?? utcOffset ?? (systemTimeZone ??= Intl.DateTimeFormat().resolvedOptions().timeZone);
+function getDefaultZone(cronTime: CronTime): LabeledZone {
+  let labeled = defaultZones.get(cronTime.constructor);
+  if (labeled === undefined) {
+    const { zone } = cronTime.sendAt();
+    labeled = [new TimeZone((time) => zone.offset(time)), getLabel(zone)];
+    defaultZones.set(cronTime.constructor, labeled);
+  }
+  return labeled;
+}
+
+/**
+ * Returns the name of a zone, or else its offset, such as `UTC+08:00`. It is the offset of standard time, so that
+ * replicas agree in whichever season they have started.
+ */
+function getLabel(zone: LuxonZone): string {
+  if (zone.name !== undefined && zone.name !== 'Etc/Unknown') return zone.name;
+  const year = new Date().getUTCFullYear();
+  const [january, july] = [Date.UTC(year, 0), Date.UTC(year, 6)];
+  const standardTime = zone.offset(january) <= zone.offset(july) ? january : july;
+  return zone.offset(standardTime) === 0 ? 'UTC' : `UTC${zone.formatOffset(standardTime, 'short')}`;
 }
 
 /** Takes the offsets from a date of `cron`, because `cron` accepts names that `Intl` does not know, such as `UTC+2`. */

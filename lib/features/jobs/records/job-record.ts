@@ -32,7 +32,8 @@
  *   that the cursor has reached the tick, and do not run it. If the lock is refused, the writer records 'unknown'
  *   ('skipped' for a `@Timeout`). If the backend fails until the window closes, it records 'missed'. If it fails only
  *   until the next tick is due, the writer records 'skipped'.
- * - `running` is full. The tick is 'skipped'.
+ * - `running` is full. If its second oldest entry is 3 minutes old, that entry makes room. Its run sends no more
+ *   heartbeats, and records its outcome if it ever ends. Otherwise the tick is 'skipped'.
  * - Several ticks are due. The same write moves the cursor over all of them, and adds entries to `recent`, which the
  *   writer reports: 'skipped' for the ticks of the last 30 s if the latest replaces them, and 'missed' for the others.
  * - The record names another schedule. The ticks from before this replica had its own schedule do not count. The

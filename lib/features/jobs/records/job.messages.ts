@@ -15,6 +15,14 @@ export const HANGING_RUN_REMEDY =
   'If it hangs, restart its replica, and look for what it waited for, such as a request without a timeout. ' +
   'If it is only slow, schedule the job less often.';
 
+/** Returns the warning for a job whose record has no room for all of its runs. */
+export function describeHangingRuns(job: string, count: number): string {
+  return (
+    `${count} runs of \`${job}\` have not ended, some of them for minutes. Further runs start, but a crash of an old ` +
+    'one may not be reported. Look for what the runs wait for, such as a request without a timeout.'
+  );
+}
+
 interface OutcomeDetails {
   readonly job: string;
   /** The planned time, formatted for display. */

@@ -8,6 +8,12 @@ import { isSameProvider } from '../../../utils/provider-map.js';
 
 const KINDS = ['on-one-instance', 'without-overlapping', 'leader'] as const;
 
+/** The advice for other classes, to call `run`, would run a job or a leader on every replica. */
+export const FACTORY_ADVICE =
+  'If you need the factory, inject its result into a separate class that has the job or the leader. To turn the class ' +
+  'off by a setting, leave it out of providers. The option backgroundTasks: false turns off all leaders, and all jobs ' +
+  'with @OnOneInstance.';
+
 /** Records one use of `@OnOneInstance`, `@WithoutOverlapping` or `@LeaderElection`. */
 export interface JobDeclaration extends LockDeclaration {
   readonly kind: (typeof KINDS)[number];
@@ -17,7 +23,7 @@ export interface JobDeclaration extends LockDeclaration {
   readonly isNamedByClass?: () => boolean;
   /** Called when Nest injects the properties of an instance, and so before any lifecycle hook. It must not throw. */
   readonly prepare?: (instance: object, modules: ModulesContainer) => void;
-  /** Starts the job or the leader election for an instance. Further calls for the same instance do nothing. */
+  /** Starts the job or the leader election for an instance. */
   readonly start?: (instance: object, modules: ModulesContainer) => void;
 }
 

@@ -2,6 +2,7 @@ import type { ModulesContainer } from '@nestjs/core';
 import { createOptionsOrderError } from '../../../core/api/resolve-callback-arguments.js';
 import type { LockManager } from '../../../core/lock-manager.js';
 import { getLockModules } from '../../../discovery/get-lock-modules.util.js';
+import { runsBackgroundTasks } from '../../../discovery/runs-background-tasks.js';
 import { LockConfigError } from '../../../errors/lock-config.error.js';
 import { formatValue } from '../../../errors/messages.js';
 import { formatModuleImport } from '../../../invocation/inject-lock-service.util.js';
@@ -15,7 +16,6 @@ import type { CronSchedule } from '../schedules/cron-schedule.js';
 import type { ScheduledJobOptions } from './job-options.interface.js';
 import { SCHEDULED_JOB_RULES, validateJobKey } from './job-options.js';
 import { OverlapGuard } from './overlap-guard.js';
-import { runsBackgroundTasks } from './runs-background-tasks.js';
 import { startJob } from './start-job.js';
 
 /** The operation of all jobs of `set`. It omits their keys, because the operation is an attribute of metrics. */

@@ -1,6 +1,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { Logger } from '@nestjs/common';
 import { INTERNALS } from '../../../core/api/internals.js';
+import { lockContextStorage } from '../../../core/handles/lock-context.js';
 import { LockManager } from '../../../core/lock-manager.js';
 import type { StackPosition } from '../../../invocation/lock-stack.js';
 import { runUnlessBusy } from '../../../invocation/run-unless-busy.js';
@@ -11,17 +12,25 @@ import { GRACE_PERIOD_MS } from '../records/job-record.js';
 
 const logger = new Logger('LockModule');
 
+interface OverlapGuardOptions {
+  /** The name of the job in the log and in events. Default: the key. */
+  readonly job?: string;
+  /** Whether a call runs under the lock of its caller if that has the key. Default: false. */
+  readonly reentrant?: boolean;
+}
+
 /** Skips a run of a job while an earlier run is still in progress on any replica. */
 export class OverlapGuard {
   private readonly skipMonitor: SkipMonitor;
+  private readonly reentrant: boolean;
 
-  /** @param job The name of the job in the log and in events. */
   constructor(
     private readonly locks: LockManager,
     private readonly key: string,
     private readonly operation: string,
-    job = key,
+    { job = key, reentrant = false }: OverlapGuardOptions = {},
   ) {
+    this.reentrant = reentrant;
     this.skipMonitor = new SkipMonitor(locks, { name: job, operation }, logger);
     jobOperations.add(operation);
   }
@@ -32,14 +41,16 @@ export class OverlapGuard {
    * @param run The run of the tick that the call belongs to, or undefined if it belongs to no tick of this job.
    */
   async run(body: () => unknown, run: Run | undefined, position: StackPosition = { lowerIds: [] }): Promise<unknown> {
-    const { locks, operation } = this;
+    const { locks, operation, reentrant } = this;
     const keys = [this.key];
     // A call that already holds a lock does not wait, because a tick that this replica has won must run.
     if (locks.isClosing && LockManager.current() === undefined) {
       await delay(SHUTDOWN_DELAY_MS);
       if (locks.isClosed) return undefined;
     }
-    const options = { operation, waitMs: 0, backendTimeoutMs: GRACE_PERIOD_MS };
+    // Parallel calls under one lock belong to the same run, so they take turns, and none is skipped.
+    const isNested = reentrant && lockContextStorage.getStore()?.findLock(locks.backend, this.key) !== undefined;
+    const options = { operation, reentrant, waitMs: isNested ? Infinity : 0, backendTimeoutMs: GRACE_PERIOD_MS };
     return runUnlessBusy({ locks, keys, options, position, onBusy: () => this.reportSkip(run) }, body);
   }
 

@@ -1,6 +1,7 @@
 import { Logger } from '@nestjs/common';
 import type { ModulesContainer } from '@nestjs/core';
 import type { LockManager } from '../../../core/lock-manager.js';
+import { runsBackgroundTasks } from '../../../discovery/runs-background-tasks.js';
 import { LockConfigError } from '../../../errors/lock-config.error.js';
 import { copyMethodMetadata, type Method, walkPrototypeChain } from '../../../interop/wrap-method.util.js';
 import { injectLockService } from '../../../invocation/inject-lock-service.util.js';
@@ -13,11 +14,10 @@ import { getCurrentRun, type Job, type Run } from '../engine/job.js';
 import { assertHidden, findSchedulerRegistries, hasSchedule, ScheduleAdapter } from '../interop/schedule.adapter.js';
 import { getCompletionKey } from '../records/job-record.js';
 import { createKeyResolver } from './create-key-resolver.js';
-import { getJobDeclarations, type JobDeclaration } from './job-declaration.js';
+import { FACTORY_ADVICE, getJobDeclarations, type JobDeclaration } from './job-declaration.js';
 import type { JobOptions, OnOneInstanceOptions } from './job-options.interface.js';
 import { ON_ONE_INSTANCE_RULES, validateJobKey, WITHOUT_OVERLAPPING_RULES } from './job-options.js';
 import { OverlapGuard } from './overlap-guard.js';
-import { runsBackgroundTasks } from './runs-background-tasks.js';
 import { startJob } from './start-job.js';
 import { validateJobs } from './validate-jobs.js';
 import { watchInstances } from './watch-instances.js';
@@ -103,7 +103,10 @@ export function createWithoutOverlappingDecorator(options: JobOptions<never>): J
     const wrapper = async function (this: object, ...args: unknown[]): Promise<unknown> {
       const guard =
         guards.get(this) ??
-        new OverlapGuard(config.getLockManager(this), config.getKey(this), getOperation(this, name));
+        new OverlapGuard(config.getLockManager(this), config.getKey(this), getOperation(this, name), {
+          // The override holds the key while it calls `super`.
+          reentrant: isRepeatedInSubclass(this, target, jobDeclaration),
+        });
       guards.set(this, guard);
       return guard.run(() => method.apply(this, args), jobsByInstance.get(this)?.get(name)?.currentRun, position);
     };
@@ -118,6 +121,16 @@ export function createWithoutOverlappingDecorator(options: JobOptions<never>): J
     const position = { id: jobDeclaration, lowerIds: getMethodLocks(target, name) };
     addLockDeclaration(target, jobDeclaration);
   };
+}
+
+/** Returns whether a subclass of `prototype` has repeated a decorator on the same method, and with the same key. */
+function isRepeatedInSubclass(instance: object, prototype: object, declaration: JobDeclaration): boolean {
+  const { kind, name, service, getKey } = declaration;
+  return walkPrototypeChain(instance)
+    .filter((each) => prototype.isPrototypeOf(each))
+    .flatMap(getJobDeclarations)
+    .filter((each) => each.kind === kind && each.name === name && each.service === service)
+    .some((each) => each.getKey(instance) === getKey(instance));
 }
 
 /**
@@ -151,7 +164,16 @@ function describeDecorator(
   watchInstances(target);
   return {
     config: { ...options, getKey, getLockManager: injectLockService(target, service, operation) },
-    declaration: { name, operation, service, configError, getKey, isNamedByClass, validate: validateJobs },
+    declaration: {
+      name,
+      operation,
+      service,
+      configError,
+      getKey,
+      isNamedByClass,
+      factoryAdvice: FACTORY_ADVICE,
+      validate: validateJobs,
+    },
   };
 }
 
@@ -239,7 +261,9 @@ export class ScheduledJob {
     const callMethod = (): unknown => this.method.call(instance, ...args);
     if (this.adapter?.waitsForCompletion !== true) return callMethod();
     const job = config.getKey(instance);
-    this.overlapGuard ??= new OverlapGuard(config.getLockManager(instance), getCompletionKey(job), this.operation, job);
+    this.overlapGuard ??= new OverlapGuard(config.getLockManager(instance), getCompletionKey(job), this.operation, {
+      job,
+    });
     return this.overlapGuard.run(callMethod, this.currentRun, { lowerIds: getMethodLocks(instance, this.name) });
   }
 }

@@ -1,5 +1,5 @@
 import { formatDuration } from '../../../../errors/messages.js';
-import type { ProcessSnapshot } from '../../reports/process-report.js';
+import type { HoldingCaller, ProcessSnapshot } from '../../reports/process-report.js';
 import { escapeText, formatAsCode, formatCaller, formatCount, formatProcessName } from '../format.js';
 import {
   findLiveReports,
@@ -102,11 +102,10 @@ export function detectFailedLeaders({ processes }: Snapshot): readonly Problem[]
       leaderFailures.map((failure) => ({ ...failure, agoMs: failure.agoMs + ageMs, process: processInfo })),
     );
   const latestByKey = new Map(failures.toSorted((a, b) => b.agoMs - a.agoMs).map((each) => [each.key, each]));
-  const leaders = processes.filter(isLivePeer).flatMap(({ holding }) => holding.filter(({ isLeader }) => isLeader));
   return [...latestByKey.values()].map(({ agoMs, error, key, ledMs, operation, process: processInfo }) => {
     // A deployment may have replaced the successor, so the time without a failure counts too.
-    const hasRecovered = leaders.some(
-      (leader) => leader.key === key && (leader.heldMs >= ledMs + LONG_HOLD_MS || agoMs >= STABLE_TERM_MS),
+    const hasRecovered = findLeaders(key, processes).some(
+      ({ heldMs }) => heldMs >= ledMs + LONG_HOLD_MS || agoMs >= STABLE_TERM_MS,
     );
     const sentence =
       `${formatCaller(operation, processInfo, processes)} failed as the leader of ${formatAsCode(key)} ` +
@@ -124,6 +123,42 @@ export function detectFailedLeaders({ processes }: Snapshot): readonly Problem[]
       remedy,
     };
   });
+}
+
+/** Finds processes that do not compete, because the code of their last term has not returned. */
+export function detectOverdueLeaders({ now, processes }: Snapshot): readonly Problem[] {
+  return processes.filter(isLivePeer).flatMap(({ ageMs, id, overdueLeaders = [], process: processInfo }) =>
+    overdueLeaders.map(({ agoMs, key, operation }): Problem => {
+      const hasLeader = findLeaders(key, processes).length > 0;
+      const sentence =
+        `${formatCaller(operation, processInfo, processes)} has not returned, although its term as the leader of ` +
+        `${formatAsCode(key)} ended ${formatDuration(agoMs + ageMs)} ago. Until it returns, that replica does not ` +
+        `compete. The key has ${hasLeader ? 'another' : 'no other'} leader.`;
+      return {
+        kind: 'overdue-leader',
+        severity: hasLeader ? 'notice' : 'warning',
+        subject: `${id}:${key}`,
+        since: now - ageMs - agoMs,
+        title: `A former leader of ${formatAsCode(key)} has not returned`,
+        sentence,
+        remedy: 'If it hangs, restart that replica. The hooks or the callback must return when `lock.signal` aborts.',
+      };
+    }),
+  );
+}
+
+/** Returns the current leaders of a key. An overdue leader does not count, although it may still have the key. */
+function findLeaders(key: string, processes: readonly ProcessSnapshot[]): readonly HoldingCaller[] {
+  return processes
+    .filter(isLivePeer)
+    .flatMap(({ holding, overdueLeaders = [] }) =>
+      holding.filter(
+        (holder) =>
+          holder.key === key &&
+          holder.isLeader &&
+          !overdueLeaders.some((overdue) => overdue.key === key && overdue.agoMs <= holder.heldMs),
+      ),
+    );
 }
 
 /** Finds replicas of one application that use different namespaces, so that their locks do not exclude each other. */

@@ -23,6 +23,7 @@ import { LockDashboardService } from '../../../../../lib/features/dashboard/lock
 import type { CallerView, ViewModel } from '../../../../../lib/features/diagnostics/survey/survey.interface.js';
 import { advanceSeconds, freezeTime, LogCollector } from '../../../../support/applications/apps.js';
 import { trackPromise } from '../../../../support/backends/test-cluster.js';
+import { Deferred } from '../../../../support/time/deferred.js';
 import { triggerReporter } from '../../../../unit/features/diagnostics/trigger-reporter.js';
 
 const HOUR = 3_600;
@@ -313,6 +314,51 @@ describe('the page', () => {
     expect(JSON.stringify((await first.look()).findings)).not.toContain('not done');
     await pass(7);
     expect(await first.summarize()).toEqual(['ok', 'notice failed-leader']);
+  });
+
+  describe.each<[string, (lock: Lock, locks: LockService) => Promise<unknown>]>([
+    ['has stepped down', (lock) => lock.release()],
+    [
+      'has lost its key',
+      async (_, locks) => locks.forceRelease('mailbox', (await locks.inspect('mailbox')).holders[0]!),
+    ],
+  ])('a leader that %s', (_name, end) => {
+    it.each([
+      ['start hook', 0],
+      ['stop hook', 0],
+      ['start hook', Infinity],
+    ])('is a warning for as long as its %s is pending, with a drainMs of %d', async (hook, drainMs) => {
+      const pending = new Deferred();
+      let first!: Lock;
+      @Injectable()
+      @LeaderElection('mailbox')
+      class Mailbox {
+        onLeadershipAcquired = (lock: Lock): unknown => ((first ??= lock), hook === 'start hook' && pending.promise);
+        onLeadershipLost = (): unknown => hook === 'stop hook' && pending.promise;
+      }
+      const replica = await start([Mailbox], { drainMs });
+      await pass(1);
+      await end(first, replica.locks);
+      await pass(9);
+      expect(await replica.summarize()).not.toContain('warning overdue-leader');
+      await pass(330);
+      expect(await replica.summarize()).toEqual(['warning', 'warning overdue-leader']);
+      pending.resolve();
+      await pass(6);
+      expect(await replica.summarize()).toEqual(['ok']);
+    });
+  });
+
+  it('has only a notice about a callback that has not returned once its key has another leader', async () => {
+    const [first, second] = [await start(), await start()];
+    void first.locks.runAsLeader('mailbox', hang);
+    await pass(1);
+    await first.locks.forceRelease('mailbox', (await first.locks.inspect('mailbox')).holders[0]!);
+    await pass(20);
+    expect(await second.summarize()).toContain('warning overdue-leader');
+    void second.locks.runAsLeader('mailbox', ({ signal }) => once(signal, 'abort'));
+    await pass(6);
+    expect(await second.summarize()).toEqual(['ok', 'notice overdue-leader']);
   });
 
   it('does not warn again about a leader that has failed when a deployment replaces its successor', async () => {

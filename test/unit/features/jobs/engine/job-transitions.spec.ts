@@ -164,6 +164,18 @@ describe('startDueTicks', () => {
     expect(summarize(startDueTicks(startRun().record, createPlan(7), at(99)))).toBe('cursor 100');
   });
 
+  it.each([
+    { now: 181, expected: 'skipped 181, cursor 181', oldest: [1, 2] },
+    { now: 182, expected: 'start 182, cursor 182', oldest: [1, 3] },
+  ])('lets the second oldest run of a full list make room after three minutes: $expected', (row) => {
+    let record = createRecord('every 1 s', 0, at(0));
+    for (let second = 1; second < row.now; second += 1)
+      record = startDueTicks(record, createPlan(1), at(second))!.record;
+    const transition = startDueTicks(record, createPlan(1), at(row.now))!;
+    const ticks = transition.record.running.map(({ tick }) => tick / SECOND);
+    expect([summarize(transition), ticks.slice(0, 2), ticks.length]).toEqual([row.expected, row.oldest, MAX_RUNNING]);
+  });
+
   it('skips ticks before the record gets too large', () => {
     const description = JSON.stringify(['"'.repeat(23), 'h'.repeat(58), 2 ** 31]);
     const start = 1_800_000_000;

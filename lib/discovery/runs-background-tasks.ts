@@ -1,5 +1,5 @@
 import type { ModulesContainer } from '@nestjs/core';
-import { getLockModules } from '../../../discovery/get-lock-modules.util.js';
+import { getLockModules } from './get-lock-modules.util.js';
 
 /** Returns false if a LockModule of the application has turned off its jobs and leaders. */
 export function runsBackgroundTasks(modules: ModulesContainer): boolean {
