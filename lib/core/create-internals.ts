@@ -1,6 +1,8 @@
 import { isSameProvider } from '../utils/provider-map.js';
 import type { TransientMap } from '../utils/transient-map.js';
+import { TICK_KEY_PREFIX } from './api/keys.js';
 import type {
+  HoldingLocalCaller,
   LocalKey,
   LocalState,
   LockManagerInternals,
@@ -9,7 +11,7 @@ import type {
 } from './api/lock-manager-internals.interface.js';
 import type { LockBackend } from './contract/lock-backend.interface.js';
 import type { Lifecycle } from './queue/lifecycle.js';
-import type { LocalWaiter } from './queue/local-claim.js';
+import type { LocalLock, LocalWaiter } from './queue/local-claim.js';
 import type { LocalQueue } from './queue/local-queue.js';
 import { withTimeout } from './runtime/backend-call.js';
 import type { Runtime } from './runtime/runtime.js';
@@ -68,12 +70,16 @@ function createLocalState(runtime: Runtime, queues: TransientMap<string, LocalQu
 
 function describeQueue(queue: LocalQueue, backend: LockBackend): LocalKey {
   const lock = queue.holders.claims.first?.locks.first;
-  const holder =
-    lock === undefined || lock.isReleased
-      ? undefined
-      : { request: lock.request, since: lock.acquiredAt, isLost: lock.hasLostKeys };
+  const holder = lock === undefined || lock.isFinished ? undefined : describeHolder(lock);
   const waiters = queue.size === 0 ? [] : queue.getWaiters().map((waiter) => describeWaiter(waiter, backend));
   return { key: queue.key, isIdle: holder === undefined && queue.isIdle, holder, waiters };
+}
+
+function describeHolder({ acquiredAt, callerContext, hasLostKeys, request }: LocalLock): HoldingLocalCaller {
+  const isInTick = [...(callerContext?.walkOutward('all') ?? [])].some(({ lock }) =>
+    lock?.key.startsWith(TICK_KEY_PREFIX),
+  );
+  return { request, since: acquiredAt, isLost: hasLostKeys, isInTick };
 }
 
 function describeWaiter({ context, request, startedAt }: LocalWaiter, ownBackend: LockBackend): WaitingLocalCaller {

@@ -521,7 +521,7 @@ export class LockManager {
       const lock = this.activate(await this.acquireWithTracing(keys, request, acquire), request, call);
       pendingCall ??= lifecycle.calls.add();
       const run = (): Promise<T> => this.runAndRelease(lock, request, body);
-      if (!holdChannel.hasSubscribers) return await run();
+      if (!holdChannel.hasSubscribers || isLeaderTerm(request)) return await run();
       return await traceCall(holdChannel, this.createTrace(keys, request, lock), run);
     } catch (error) {
       throw call.reject(error);
@@ -558,21 +558,21 @@ export class LockManager {
    * @throws the reason of the caller's signal if the signal has aborted in the meantime. In that case, the lock is
    * released.
    */
-  private activate(lock: LockHandle, { isLeader, maxHoldMs, signal }: LockRequest, call: TrackedCall): LockHandle {
+  private activate(lock: LockHandle, request: LockRequest, call: TrackedCall): LockHandle {
+    const { maxHoldMs, signal } = request;
     if (signal?.aborted) {
       // This can happen if one signal aborts both the holder and this caller. The holder's abort listener runs first
       // and releases the lock, so this caller gets the lock although its signal has aborted.
       void lock.release();
       throw signal.reason;
     }
-    // A leader enters its own lock again for each term, which is no call of the application.
-    if (!(isLeader && lock.isReentered)) lock.assignTo(call);
+    if (!isLeaderTerm(request)) lock.assignTo(call);
     if (maxHoldMs !== Infinity && !lock.isReentered) lock.startMaxHoldTimer(maxHoldMs);
     return lock;
   }
 
-  private createTrace(keys: readonly string[], { operation }: LockRequest, lock?: Lock): LockTrace {
-    return { keys, operation, ...(lock !== undefined && { lock }), ...this.origin };
+  private createTrace(keys: readonly string[], { isLeader, operation, waitMs }: LockRequest, lock?: Lock): LockTrace {
+    return { keys, operation, isLeader, waitMs, ...(lock !== undefined && { lock }), ...this.origin };
   }
 
   private acquireWithTracing(
@@ -580,7 +580,7 @@ export class LockManager {
     request: LockRequest,
     acquire?: () => Promise<LockHandle>,
   ): Promise<LockHandle> {
-    if (!acquireChannel.hasSubscribers) return acquire?.() ?? this.acquireAll(keys, request);
+    if (!acquireChannel.hasSubscribers || isLeaderTerm(request)) return acquire?.() ?? this.acquireAll(keys, request);
     // The callback is async, because the tracing channel does not publish all of its events for a synchronous error.
     return traceCall(
       acquireChannel,
@@ -637,6 +637,11 @@ export class LockManager {
       throw wrapBackendError(error, { key, backend: this.backend.name });
     }
   }
+}
+
+/** A leader enters its own lock again for each term. That is no call of the application, and is not observed. */
+function isLeaderTerm({ isLeader, reentrant }: LockRequest): boolean {
+  return isLeader && reentrant === true;
 }
 
 /**

@@ -1,9 +1,17 @@
 import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import { Controller, Get, Injectable, UseInterceptors } from '@nestjs/common';
-import { Locked, LockInterceptor, LockModule, LockService, WithoutOverlapping } from 'nestjs-locked';
+import { SpanStatusCode } from '@opentelemetry/api';
+import { JobScheduler, Locked, LockInterceptor, LockModule, LockService, WithoutOverlapping } from 'nestjs-locked';
 import { MemoryBackend } from 'nestjs-locked/memory';
 import { LockTelemetryModule } from 'nestjs-locked/opentelemetry';
-import { flushEventLoop, startHttpApp, startApp } from '../support/applications/apps.js';
+import {
+  advanceSeconds,
+  flushEventLoop,
+  freezeTime,
+  startHttpApp,
+  startApp,
+  until,
+} from '../support/applications/apps.js';
 import { Telemetry } from '../support/applications/telemetry.js';
 
 @Injectable()
@@ -65,6 +73,30 @@ describe('LockTelemetryModule', () => {
     await Promise.all([reports.send(), reports.send()]);
     const failures = await telemetry.points('lock.not_acquired');
     expect(failures.map(({ attributes, value }) => [attributes['error.type'], value])).toEqual([['skipped', 1]]);
+  });
+
+  it.each([
+    [100, 'skipped', SpanStatusCode.UNSET],
+    [5_000, 'busy', SpanStatusCode.ERROR],
+  ])('counts a job that has waited for %i ms in vain as %s', async (waitMs, errorType, code) => {
+    const app = await startApp({
+      imports: [LockModule.forRoot(), LockTelemetryModule.forRoot()],
+      providers: [Reports],
+    });
+    const locks = app.get(LockService);
+    await app.get(Reports).send();
+    await using _ = await locks.acquire('a');
+    freezeTime();
+    await Promise.all([locks.tryAcquire('a', { operation: 'Reports.send', waitMs }), advanceSeconds(10)]);
+    expect(await telemetry.total('lock.not_acquired', { 'error.type': errorType })).toBe(1);
+    expect(telemetry.spans.at(-1)).toMatchObject({ name: 'lock.acquire Reports.send', status: { code } });
+  });
+
+  it('names a job of JobScheduler by its operation if there is no keyTemplate', async () => {
+    const app = await startApp({ imports: [LockModule.forRoot(), LockTelemetryModule.forRoot()] });
+    await app.get(JobScheduler).set('reminder:7', { cron: new Date(), catchUpMs: 600_000 }, () => undefined);
+    await until(async () => (await telemetry.total('lock.job.ticks')) === 1);
+    expect(await telemetry.total('lock.job.ticks', { 'lock.job': 'JobScheduler.set' })).toBe(1);
   });
 
   it('observes decorated methods, intercepted handlers and run, of every lock service, by operation', async () => {

@@ -76,8 +76,8 @@ export interface LocalKey {
   readonly key: string;
   /** Whether all callers have finished, and the key is only kept until their `minHoldMs` is over. */
   readonly isIdle: boolean;
-  /** The first holder, unless it has released the key. */
-  readonly holder: (LocalCaller & { readonly isLost: boolean }) | undefined;
+  /** The first holder, unless it has released the key and its nested calls have ended. */
+  readonly holder: HoldingLocalCaller | undefined;
   /** The waiters, in order of arrival. */
   readonly waiters: readonly WaitingLocalCaller[];
 }
@@ -86,6 +86,12 @@ export interface LocalCaller {
   readonly request: Pick<LockRequest, 'operation' | 'hasBody' | 'isLeader'>;
   /** When the caller has got the key, or has begun to wait. */
   readonly since: number;
+}
+
+export interface HoldingLocalCaller extends LocalCaller {
+  readonly isLost: boolean;
+  /** Whether the caller runs under the lock of a job's tick. */
+  readonly isInTick: boolean;
 }
 
 export interface WaitingLocalCaller extends LocalCaller {

@@ -1,7 +1,7 @@
 import type { Timer } from '../../utils/timer-heap.js';
 import type { LockRequest } from '../api/options.js';
 import { SharingSet } from '../contract/sharing-set.js';
-import type { LockContext } from '../handles/lock-context.js';
+import { type LockContext, lockContextStorage } from '../handles/lock-context.js';
 import type { LockHandle } from '../handles/lock-handle.js';
 import type { Runtime } from '../runtime/runtime.js';
 import { Waiter } from '../runtime/waiter.js';
@@ -103,6 +103,8 @@ export class LocalClaim extends Claim {
 /** A caller of this process that waits for one key. */
 export class LocalWaiter extends Waiter<LockHandle> {
   readonly maxHolders = this.request.maxHolders;
+  /** Unlike `context`, it also has the locks from which the call is detached. */
+  readonly callerContext = lockContextStorage.getStore();
   private assignedClaim: LocalClaim | undefined = undefined;
   private pastDeadline = this.request.waitMs === 0;
   private responseCountAtDeadline = this.runtime.responseCount;

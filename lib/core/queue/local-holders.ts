@@ -56,7 +56,17 @@ export class LocalHolders implements LockReleaser<LocalClaim> {
   grant(claim: LocalClaim, waiter: LocalWaiter, now: number = this.runtime.clock.now()): void {
     const { events } = this.runtime;
     const waitedMs = now - waiter.startedAt;
-    const lock = new SingleLockHandle(this.runtime, this, claim, claim.tokenOffset, waiter.request, waitedMs, now);
+    const { callerContext, request } = waiter;
+    const lock = new SingleLockHandle(
+      this.runtime,
+      this,
+      claim,
+      claim.tokenOffset,
+      request,
+      callerContext,
+      waitedMs,
+      now,
+    );
     claim.locks.add(lock);
     const type = claim.handOffCount > 0 ? 'handed-off' : 'acquired';
     if (events.hasListeners) events.emit({ type, waitedMs, ...this.getEventFields(lock) });

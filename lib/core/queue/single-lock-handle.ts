@@ -2,6 +2,7 @@ import type { LossReason } from '../../errors/lock-lost.error.js';
 import type { Timer } from '../../utils/timer-heap.js';
 import type { LockRequest } from '../api/options.js';
 import { createFencingToken } from '../contract/fencing-token.js';
+import type { LockContext } from '../handles/lock-context.js';
 import { LockHandle } from '../handles/lock-handle.js';
 import type { Runtime } from '../runtime/runtime.js';
 import type { Claim } from './claim.js';
@@ -23,13 +24,17 @@ export class SingleLockHandle<C extends Claim> extends LockHandle {
   private minHoldDeadline = 0;
   private deferredReleaseTimer: Timer | undefined = undefined;
 
-  /** @param tokenOffset The low bits of the fencing token. See `createFencingToken`. */
+  /**
+   * @param tokenOffset The low bits of the fencing token. See `createFencingToken`.
+   * @param callerContext The locks under which the caller has asked for this one.
+   */
   constructor(
     runtime: Runtime,
     private readonly releaser: LockReleaser<C>,
     readonly claim: C,
     private readonly tokenOffset: number,
     readonly request: LockRequest,
+    readonly callerContext: LockContext | undefined,
     readonly waitedMs: number,
     readonly acquiredAt: number,
   ) {

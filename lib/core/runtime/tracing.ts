@@ -11,6 +11,10 @@ export interface LockTrace extends EventOrigin {
   readonly keys: readonly string[];
   /** The caller's `operation` option, such as `'Orders.ship'`. */
   readonly operation: string | undefined;
+  /** Whether the call is that of a candidate for the leadership. */
+  readonly isLeader: boolean;
+  /** How long the caller is willing to wait, in milliseconds. */
+  readonly waitMs: number;
   /** The lock that is held. It is set only on the `hold` channel. */
   readonly lock?: Lock;
   /** The acquired Lock on the `acquire` channel, and the return value of the body on the `hold` channel. */

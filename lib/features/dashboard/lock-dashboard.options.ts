@@ -47,8 +47,8 @@ export interface LockDashboardExtras {
   readonly imports?: ModuleMetadata['imports'] | undefined;
   /**
    * Decorators for the controller of the dashboard and for each of its routes. Use them to exempt the dashboard from a
-   * global guard that needs a bearer token, which a browser does not send: `decorators: [Public()]`.
-   * Default: none.
+   * global guard that needs a bearer token, which a browser does not send: `decorators: [Public()]`. That also switches
+   * off a `guard` of the dashboard that honors `@Public()`. Default: none.
    */
   readonly decorators?: readonly (ClassDecorator & MethodDecorator)[] | undefined;
 }

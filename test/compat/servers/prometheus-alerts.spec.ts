@@ -82,7 +82,9 @@ describe('the alert rules', () => {
     await app.get(JobScheduler).remove('fails');
 
     const tries = async (): Promise<unknown> =>
-      Promise.all(Array.from({ length: 20 }, () => locks.tryAcquire('hangs', { operation: 'Orders.look' })));
+      Promise.all(
+        Array.from({ length: 20 }, () => locks.tryAcquire('hangs', { operation: 'Orders.look', waitMs: 200 })),
+      );
     // The calls go on until the alert fires, because a rate needs two measurements that differ.
     await until('LocksBusy fires', async () => {
       await tries();

@@ -50,6 +50,17 @@ describe.each(Object.keys(PLATFORMS) as (keyof typeof PLATFORMS)[])('access on %
     ]);
   });
 
+  it('shortens a forged address in the log of a failed login', async () => {
+    const log = new LogCollector();
+    const dashboard = LockDashboardModule.forRoot({ guard: basicAuth({ user: 'ops', password: PASSWORD }) });
+    const { url } = await startApp(
+      { imports: [LockModule.forRoot(), dashboard] },
+      { platform, trustProxy: true, prepare: (app) => app.useLogger(log) },
+    );
+    await getStatus(`${url}/locks`, 'guess', { 'x-forwarded-for': 'x'.repeat(1_000) });
+    expect(log.warnings).toEqual([expect.stringMatching(/ from x{50} via 127/)]);
+  });
+
   it.each(['getClass', 'getHandler'] as const)('passes a global guard that reads the metadata of %s()', async (get) => {
     const bearerGuard: CanActivate = {
       canActivate: (context: ExecutionContext) => Reflect.getMetadata('isPublic', context[get]()) === true,

@@ -4,9 +4,11 @@ import { HealthCheck, HealthCheckService, TerminusModule } from '@nestjs/terminu
 import { type LockBackend } from 'nestjs-locked/backend';
 import { LockConfigError, LockModule, LockService } from 'nestjs-locked';
 import { MemoryBackend } from 'nestjs-locked/memory';
+import { LockTelemetryModule } from 'nestjs-locked/opentelemetry';
 import { RedisBackend } from 'nestjs-locked/redis';
 import { LockHealthIndicator } from 'nestjs-locked/terminus';
 import { LogCollector, startHttpApp, startApp } from '../../support/applications/apps.js';
+import { Telemetry } from '../../support/applications/telemetry.js';
 import { injectAlways } from '../../support/conformance/fault-plan.js';
 import { FaultyBackend } from '../../support/conformance/faulty.backend.js';
 import { type RedisServer, startRedisServer } from '../../support/servers/redis-server.js';
@@ -65,6 +67,21 @@ describe('LockHealthIndicator', () => {
     const lock = await other.get(LockService).acquire(KEY);
     expect(await app.get(LockHealthIndicator).pingCheck('locks')).toMatchObject({ locks: { status: 'up' } });
     await lock.release();
+  });
+
+  it('counts a check that gets no response as a failure of the backend, which an alert can see', async () => {
+    const telemetry = new Telemetry();
+    try {
+      const { imports, providers } = application(
+        new FaultyBackend(new MemoryBackend(), { plan: injectAlways('attempt', 'hang') }),
+      );
+      const app = await startApp({ imports: [...imports, LockTelemetryModule.forRoot()], providers });
+      await app.get(LockHealthIndicator).pingCheck('locks', { timeoutMs: 1 });
+      await until('the check is counted', async () => (await telemetry.total('lock.not_acquired')) === 1);
+      expect(await telemetry.total('lock.not_acquired', { 'error.type': 'backend' })).toBe(1);
+    } finally {
+      await telemetry.stop();
+    }
   });
 
   it.each(['attempt', 'withdraw'] as const)(

@@ -3,7 +3,7 @@ import type { Call, CallResult, LockObserver, Loss } from '../../../core/api/loc
 import { isLockError } from '../../../errors/is-lock-error.js';
 import { truncate } from '../../../errors/messages.js';
 import type { Clock } from '../../../utils/clock.js';
-import { jobOperations } from '../../jobs/records/job-operations.js';
+import { isSkippingJob } from '../../jobs/records/job-operations.js';
 import { type Classification, classifyCall, type KnownErrors } from './classify-call.js';
 import { KeyExamples } from './key-examples.js';
 import {
@@ -73,7 +73,8 @@ export class CallCounter implements LockObserver {
     const classified = classifyCall(call, result, KNOWN_ERRORS);
     // The method of a job may have a lock of its own. If the key of a tick is taken, another replica runs the tick.
     const name = this.findName(`${call.request.operation ?? UNNAMED_OPERATION}${isTick ? TICK_SUFFIX : ''}`);
-    const outcome = isTick && classified.outcome === 'timedOut' ? 'busy' : classified.outcome;
+    const maySkip = isTick || isSkippingJob(call.request.operation, call.request.waitMs);
+    const outcome = maySkip && classified.outcome === 'timedOut' ? 'busy' : classified.outcome;
     // A call that has run does not read the clock. Its bucket is that of the last poll.
     if (outcome !== 'ran') this.advance();
     const operation = this.getOperation(name);
@@ -91,10 +92,11 @@ export class CallCounter implements LockObserver {
       operation.failures.set(`${failure.outcome} ${failure.reason}`, { failure, at: now });
     }
     const key = error?.key ?? call.key;
-    // A skipped job has findings of its own, and a candidate for the leadership was not refused.
-    const isExpected = outcome === 'busy' && (jobOperations.has(name) || call.request.isLeader);
+    // A candidate for the leadership was not refused.
+    const isExpected = outcome === 'busy' && call.request.isLeader;
     if (key === undefined || key.length > MAX_KEY_BYTES || isTick || isExpected) return;
-    this.examples.add({ operation: name, outcome, reason: failure?.reason, key }, now);
+    const isSkip = outcome === 'busy' && maySkip;
+    this.examples.add({ operation: name, outcome, reason: failure?.reason, key, ...(isSkip && { isSkip }) }, now);
   }
 
   /** Starts the buckets that are due, and forgets the operations without a call in the last five minutes. */

@@ -5,7 +5,7 @@ const STREAK_TIMEOUT_MS = 60_000;
 /** When there are twice as many streaks, this many are kept. */
 const KEPT_STREAKS = 1_000;
 
-type Subject = Pick<KeyExample, 'operation' | 'outcome' | 'reason' | 'key'>;
+type Subject = Pick<KeyExample, 'operation' | 'outcome' | 'reason' | 'key' | 'isSkip'>;
 
 /** The times are monotonic. */
 interface Streak {

@@ -6,6 +6,8 @@ export const HISTORY_WINDOW_MS = 300_000;
 /** Calls are counted in buckets of this duration. */
 export const BUCKET_MS = 10_000;
 export const BUCKET_COUNT = HISTORY_WINDOW_MS / BUCKET_MS;
+/** Failed calls are a warning until none has failed for this long. */
+export const FAILED_CALLS_WARNING_MS = 60_000;
 
 /** The operation of all calls that have none. */
 export const UNNAMED_OPERATION = '(unnamed)';
@@ -60,6 +62,8 @@ export interface KeyExample {
   readonly outcome: Exclude<Outcome, 'ran'>;
   readonly reason?: Failure['reason'];
   readonly key: string;
+  /** Is set if the calls are ticks that a job has skipped. They do not count as refusals. */
+  readonly isSkip?: true;
   readonly count: number;
   readonly firstAgoMs: number;
   readonly lastAgoMs: number;

@@ -128,6 +128,8 @@ export interface HoldingCaller {
   readonly isLeader: boolean;
   /** Is set if the caller has lost the lock, and has not released it. */
   readonly isLost?: true;
+  /** Is set if the caller is a run of a job of `@OnOneInstance` or JobScheduler, or code that such a run has called. */
+  readonly isInTick?: true;
 }
 
 /** A term as the leader that has ended with an error after `ledMs`, `agoMs` before the report was written. */

@@ -346,7 +346,16 @@ export class ProcessReporter implements LockObserver {
       const list = waiters.length > 0 || refusedKeys.has(key) ? contended : isLeader ? leaders : others;
       if (list !== contended && list.length === MAX_ENTRIES) continue;
       const heldMs = Math.round(now - holder.since);
-      list.push({ key, operation, heldMs, hasBody, isLeader, ...(holder.isLost && { isLost: true }) });
+      const { isInTick, isLost } = holder;
+      list.push({
+        key,
+        operation,
+        heldMs,
+        hasBody,
+        isLeader,
+        ...(isLost && { isLost }),
+        ...(isInTick && { isInTick }),
+      });
     }
     const getPriority = ({ heldKeys, isLeaderCandidate }: WaitingCaller): number =>
       heldKeys.length > 0 ? 2 : Number(!isLeaderCandidate);

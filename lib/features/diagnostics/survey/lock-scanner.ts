@@ -307,6 +307,7 @@ export class LockScanner {
       ...peers.filter(isLivePeer).flatMap(({ waiting }) => waiting),
       ...[...this.queues.values()].filter(({ waiters }) => waiters.length > 0),
       ...peers.filter(isSilent).flatMap(({ holding }) => holding),
+      ...peers.flatMap(({ examples }) => examples.filter(({ isSkip }) => isSkip)),
     ];
     const keys = [...entries.map(({ key }) => key), ...this.jobs.skips.map(({ job }) => job)];
     // The reports may name internal keys, such as those of ticks, which `inspect` refuses.

@@ -7,8 +7,6 @@ import {
 } from '../reports/process-report.js';
 import type { Snapshot } from './snapshot.interface.js';
 
-/** Failed calls are a warning until none has failed for this long. */
-export const FAILED_CALLS_WARNING_MS = 60_000;
 /** A `waiting` list with fewer entries than this cannot have been truncated, because a report has room for more. */
 const MIN_TRUNCATED_LIST_LENGTH = 10;
 

@@ -42,8 +42,8 @@ export interface Refusals {
 /** Returns the refusals of the keys that the operations have as examples. */
 export function sumRefusals(operations: readonly OperationSummary[]): ReadonlyMap<string, Refusals> {
   const refusals = new Map<string, Refusals>();
-  for (const { count, firstAgoMs, key, lastAgoMs, outcome } of operations.flatMap(({ examples }) => examples)) {
-    if (outcome !== 'busy' && outcome !== 'timedOut') continue;
+  for (const { count, firstAgoMs, isSkip, key, lastAgoMs, outcome } of operations.flatMap(({ examples }) => examples)) {
+    if (isSkip || (outcome !== 'busy' && outcome !== 'timedOut')) continue;
     const other = refusals.get(key);
     const isTimeout = outcome === 'timedOut';
     refusals.set(key, {

@@ -1,6 +1,9 @@
 import type { Attributes } from '@opentelemetry/api';
+import { INTERNAL_KEY_PREFIX } from '../../../core/api/keys.js';
 import type { EventOrigin } from '../../../core/api/lock-event.interface.js';
+import type { LockTrace } from '../../../core/runtime/tracing.js';
 import { isLockError } from '../../../errors/is-lock-error.js';
+import { isSkippingJob } from '../../jobs/records/job-operations.js';
 
 /** The name of the meter and the tracer, and the base name of the diagnostics channels that the core publishes to. */
 export const INSTRUMENTATION_NAME = 'nestjs-locked';
@@ -22,7 +25,13 @@ export function createAttributeFactory(
 ): AttributeFactory {
   const getTemplate = (keys: readonly string[]): string | undefined => {
     try {
-      const templates = new Set(keys.map(keyTemplate).filter((template) => template !== undefined));
+      // Each tick and each probe has a new key, in a form that the function of the application cannot know.
+      const templates = new Set(
+        keys
+          .filter((key) => !isInternalKey(key))
+          .map(keyTemplate)
+          .filter((template) => template !== undefined),
+      );
       return templates.size === 0 ? undefined : [...templates].toSorted().join(' + ');
     } catch {
       return undefined;
@@ -43,10 +52,16 @@ export function createAttributeFactory(
  * Returns the value of the attribute `error.type` for a failed acquisition. The error message is never used, because it
  * contains keys and server names.
  */
-export function getErrorType(error: unknown): string {
+export function getErrorType({ error, keys, operation, waitMs }: LockTrace): string {
   // An error that is not a lock error is the abort reason of the caller's AbortSignal.
   if (!isLockError(error)) return 'aborted';
   const { code, reason } = error as { readonly code: string; readonly reason?: string };
+  // It is normal that a job finds its key busy, or that another replica has its tick. That is no contention.
+  if (reason === 'busy' && (isSkippingJob(operation, waitMs) || keys.some(isInternalKey))) return 'skipped';
   // `LOCK_BACKEND` becomes `backend`.
   return reason ?? code.slice('LOCK_'.length).toLowerCase();
+}
+
+function isInternalKey(key: string): boolean {
+  return key.startsWith(INTERNAL_KEY_PREFIX);
 }

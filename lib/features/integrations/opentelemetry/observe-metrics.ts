@@ -6,10 +6,12 @@ import type { LockManager } from '../../../core/lock-manager.js';
 import { acquireChannel, type LockTrace } from '../../../core/runtime/tracing.js';
 import { wasPaused } from '../../../errors/lock-lost.error.js';
 import { findContendedHolds } from '../../diagnostics/reports/contended-holds.js';
-import { jobOperations } from '../../jobs/records/job-operations.js';
+import { SCHEDULER_OPERATION } from '../../jobs/records/job-operations.js';
 import { type AttributeFactory, createAttributeFactory, getErrorType, INSTRUMENTATION_NAME } from './attributes.js';
 import { getMetricsApi } from './get-metrics-api.js';
 import { safeSubscribe } from './safe-subscribe.js';
+
+type HoldEvent = Extract<LockEvent, { readonly fencingToken: bigint }>;
 
 /** Histogram buckets in seconds. Acquiring a free lock takes about 1 ms, and callers wait for up to 30 seconds. */
 const DURATION_HISTOGRAM_OPTIONS = {
@@ -25,10 +27,10 @@ export function observeMetrics(meter: Meter, getAttributes: AttributeFactory, st
   /** The acquisitions in progress. An acquisition that started before this function was called is not recorded. */
   const pendingAcquisitions = new WeakMap<LockTrace, { readonly startedAt: number; readonly attributes: Attributes }>();
   /**
-   * The attributes of the held locks, by `getHoldId`. The entry is removed when a hold ends, so the end is recorded
-   * only once, even if the lock is reported as lost after its release.
+   * The attributes of the held locks, by `getHoldId`, which readers of one claim share. An element is removed when a
+   * hold ends, so the end is recorded only once, even if the lock is reported as lost after its release.
    */
-  const heldLocks = new Map<string, Attributes>();
+  const heldLocks = new Map<string, Attributes[]>();
 
   const onAcquireStart = (trace: LockTrace): void => {
     const attributes = getAttributes(trace, trace.keys);
@@ -40,14 +42,21 @@ export function observeMetrics(meter: Meter, getAttributes: AttributeFactory, st
     if (acquisition === undefined) return;
     const { startedAt, attributes } = acquisition;
     instruments.waiting.add(-1, attributes);
-    const resultAttributes = withErrorType(attributes, trace.error === undefined ? undefined : getFailureType(trace));
+    const resultAttributes = withErrorType(attributes, trace.error === undefined ? undefined : getErrorType(trace));
     instruments.waitDuration.record((performance.now() - startedAt) / 1_000, resultAttributes);
     if (trace.error !== undefined) instruments.notAcquired.add(1, resultAttributes);
   };
-  const onHoldEnd = (event: LockEvent & { readonly type: 'released' | 'lost' }, lossReason?: string): void => {
-    const attributes = heldLocks.get(getHoldId(event));
+  const onHoldStart = (event: HoldEvent, attributes: Attributes): void => {
+    const holds = heldLocks.get(getHoldId(event)) ?? [];
+    heldLocks.set(getHoldId(event), holds);
+    holds.push(attributes);
+    instruments.held.add(1, attributes);
+  };
+  const onHoldEnd = (event: HoldEvent & { readonly heldMs: number }, lossReason?: string): void => {
+    const holds = heldLocks.get(getHoldId(event)) ?? [];
+    const attributes = holds.pop();
     if (attributes === undefined) return;
-    heldLocks.delete(getHoldId(event));
+    if (holds.length === 0) heldLocks.delete(getHoldId(event));
     instruments.held.add(-1, attributes);
     instruments.holdDuration.record(event.heldMs / 1_000, withErrorType(attributes, lossReason));
   };
@@ -56,8 +65,7 @@ export function observeMetrics(meter: Meter, getAttributes: AttributeFactory, st
     switch (event.type) {
       case 'acquired':
       case 'handed-off':
-        heldLocks.set(getHoldId(event), attributes());
-        return instruments.held.add(1, attributes());
+        return onHoldStart(event, attributes());
       case 'released':
         return onHoldEnd(event);
       case 'lost':
@@ -72,7 +80,10 @@ export function observeMetrics(meter: Meter, getAttributes: AttributeFactory, st
       case 'reservation-released':
         return instruments.reservations.add(1, { ...attributes(), 'lock.reservation.event': event.type });
       case 'tick': {
-        const jobAttributes = { ...getAttributes(event, []), 'lock.job': event.key };
+        // The keys of JobScheduler may contain IDs, as those of locks do.
+        const isScheduled = event.operation === SCHEDULER_OPERATION;
+        const job = isScheduled ? (attributes()['lock.key.template'] ?? SCHEDULER_OPERATION) : event.key;
+        const jobAttributes = { ...getAttributes(event, []), 'lock.job': job };
         if (event.isRepeatedSkip) instruments.repeatedSkips.add(1, jobAttributes);
         return instruments.ticks.add(event.count, { ...jobAttributes, 'lock.job.outcome': event.outcome });
       }
@@ -85,23 +96,14 @@ export function observeMetrics(meter: Meter, getAttributes: AttributeFactory, st
   safeSubscribe(acquireChannel.asyncEnd, onAcquireEnd, stopSignal);
 }
 
-/**
- * Returns the `error.type` of a failed acquisition. A job that finds its lock busy is reported as `skipped`. It is
- * normal for another replica to run the job, so this case should not look like contention.
- */
-function getFailureType({ error, operation }: LockTrace): string {
-  const type = getErrorType(error);
-  return type === 'busy' && operation !== undefined && jobOperations.has(operation) ? 'skipped' : type;
-}
-
 function withErrorType(attributes: Attributes, errorType: string | undefined): Attributes {
   return errorType === undefined ? attributes : { ...attributes, 'error.type': errorType };
 }
 
 /**
  * Registers the gauge `lock.hold.contended`: for each operation, the longest time for which this process has been
- * holding a key that has waiters. Whenever metrics are collected, the gauge reads the reports that all processes store
- * in the backend.
+ * holding a key that blocks other callers. Whenever metrics are collected, the gauge reads the reports that all
+ * processes store in the backend.
  *
  * @returns A function that stops the reporting.
  */
@@ -109,24 +111,24 @@ export function observeContendedHolds(services: readonly LockManager[]): () => v
   const getAttributes = createAttributeFactory();
   const gauge = getMetricsApi().metrics.getMeter(INSTRUMENTATION_NAME).createObservableGauge('lock.hold.contended', {
     unit: 's',
-    description: 'How long a key has been held for which other callers wait',
+    description: 'How long a key has been held that blocks other callers',
   });
-  const observe = async (result: ObservableResult): Promise<void> => {
-    for (const { backend, name, [INTERNALS]: internals } of services) {
-      // An idle process holds no key, and sends nothing.
-      const [firstKey] = internals.localState.listKeys();
-      if (firstKey === undefined) continue;
-      const longestMsByOperation = new Map<string | undefined, number>();
-      for (const { heldMs, operation } of await findContendedHolds(backend)) {
-        longestMsByOperation.set(operation, Math.max(heldMs, longestMsByOperation.get(operation) ?? 0));
-      }
-      for (const [operation, heldMs] of longestMsByOperation) {
+  const callbacks = services.map(({ backend, name, [INTERNALS]: { localState } }) => {
+    const operations = new Set<string | undefined>();
+    return async (result: ObservableResult): Promise<void> => {
+      // An idle process holds no key, and sends nothing. A failing backend has a metric of its own.
+      const [firstKey] = localState.listKeys();
+      const holds = firstKey === undefined ? [] : await findContendedHolds(backend).catch(() => []);
+      for (const { operation } of holds) operations.add(operation);
+      // The SDK repeats the last value of a series for ever, so a hold that has ended must be reported as 0.
+      for (const operation of operations) {
+        const heldMs = Math.max(0, ...holds.filter((hold) => hold.operation === operation).map((hold) => hold.heldMs));
         result.observe(heldMs / 1_000, getAttributes({ service: name, backend: backend.name, operation }, []));
       }
-    }
-  };
-  gauge.addCallback(observe);
-  return () => gauge.removeCallback(observe);
+    };
+  });
+  for (const callback of callbacks) gauge.addCallback(callback);
+  return () => callbacks.forEach((callback) => gauge.removeCallback(callback));
 }
 
 /**
@@ -137,8 +139,8 @@ function getLossCauseAttributes(event: LockEvent & { readonly type: 'lost' }): A
   return event.reason === 'lease-expired' ? { 'lock.loss.cause': wasPaused(event) ? 'process' : 'backend' } : {};
 }
 
-function getHoldId({ claim, fencingToken }: { readonly claim: string; readonly fencingToken: bigint }): string {
-  return `${claim} ${fencingToken}`;
+function getHoldId({ claim, fencingToken, operation }: HoldEvent): string {
+  return `${claim} ${fencingToken} ${operation}`;
 }
 
 function createInstruments(meter: Meter) {
@@ -160,7 +162,7 @@ function createInstruments(meter: Meter) {
     repeatedSkips: createCounter(
       'job.repeated_skips',
       '{tick}',
-      'Skips of jobs from the third that one run has caused',
+      'Skips of jobs that a run of three minutes or more has caused',
     ),
     renewalFailures: createCounter(
       'renewal.failures',

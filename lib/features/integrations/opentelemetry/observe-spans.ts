@@ -35,7 +35,11 @@ export function observeSpans(tracer: Tracer, getAttributes: AttributeFactory, st
     const acquisition = pendingAcquisitions.get(trace);
     if (acquisition === undefined) return;
     const { span, callerContext } = acquisition;
-    if (trace.error !== undefined) return endSpan(span, getErrorType(trace.error));
+    if (trace.error !== undefined) {
+      const errorType = getErrorType(trace);
+      // A job is meant to skip, and a candidate for the leadership waits until it is told to stop.
+      return endSpan(span, errorType, errorType === 'skipped' || (errorType === 'aborted' && trace.isLeader));
+    }
     const lock = trace.result as Lock;
     const tokens = [...lock.fencingTokens.values()].map(String);
     span.setAttribute('lock.fencing_tokens', tokens);
@@ -44,7 +48,9 @@ export function observeSpans(tracer: Tracer, getAttributes: AttributeFactory, st
     if (!holdSpan.isRecording()) return;
     holdSpan.setAttribute('lock.fencing_tokens', tokens);
     holdSpans.set(lock, holdSpan);
-    lock[INTERNALS].onEnd((loss) => runSafely(() => endSpan(holdSpan, loss?.reason)));
+    const endHold = (): void => runSafely(() => endSpan(holdSpan, lock[INTERNALS].loss?.reason));
+    // Without a loss, the caller has released the lock. `release` then only returns the response, which may show one.
+    lock[INTERNALS].onEnd((loss) => (loss === undefined ? void lock.release().then(endHold) : endHold()));
   };
   /** Returns the context for the body of a `run`, in which `lock.hold` is the active span. */
   const onBodyStart = ({ lock }: LockTrace): Context => {
@@ -63,10 +69,10 @@ function runCallInContext(trace: LockTrace, activeContext: Context): void {
 }
 
 /** Ends a span. An error status gets no message, because error messages contain keys. */
-function endSpan(span: Span, errorType: string | undefined): void {
+function endSpan(span: Span, errorType: string | undefined, isExpected = false): void {
   if (errorType !== undefined) {
     span.setAttribute('error.type', errorType);
-    span.setStatus({ code: SpanStatusCode.ERROR });
+    if (!isExpected) span.setStatus({ code: SpanStatusCode.ERROR });
   }
   span.end();
 }

@@ -3,6 +3,7 @@ import { ModuleRef } from '@nestjs/core';
 import * as terminus from '@nestjs/terminus';
 import type { LockManager } from '../../../core/lock-manager.js';
 import { isLockError } from '../../../errors/is-lock-error.js';
+import { LockBackendError } from '../../../errors/lock-backend.error.js';
 import { LockConfigError } from '../../../errors/lock-config.error.js';
 import { formatModuleImport } from '../../../invocation/inject-lock-service.util.js';
 import { DEFAULT_MODULE_NAME } from '../../../lock.constants.js';
@@ -85,7 +86,8 @@ export class LockHealthIndicator implements OnModuleDestroy {
     if (this.isClosing) return reportDown(key, { backend, message: 'the application is closing' });
     const timeout = new AbortController();
     const onTimeout = (): never => {
-      timeout.abort();
+      // With this reason, the metrics count the probe as a failure of the backend, and not as aborted.
+      timeout.abort(new LockBackendError(PROBE_KEY, `no response within ${timeoutMs} ms`));
       throw timeout.signal.reason;
     };
     try {

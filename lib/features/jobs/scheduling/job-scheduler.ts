@@ -12,14 +12,12 @@ import { createInvalidOptionError, validateOptions } from '../../../utils/valida
 import type { JobTiming } from '../engine/job-definition.interface.js';
 import { getCurrentRun, type Job } from '../engine/job.js';
 import { parseCronExpression } from '../interop/cron.adapter.js';
+import { SCHEDULER_OPERATION } from '../records/job-operations.js';
 import type { CronSchedule } from '../schedules/cron-schedule.js';
 import type { ScheduledJobOptions } from './job-options.interface.js';
 import { SCHEDULED_JOB_RULES, validateJobKey } from './job-options.js';
 import { OverlapGuard } from './overlap-guard.js';
 import { startJob } from './start-job.js';
-
-/** The operation of all jobs of `set`. It omits their keys, because the operation is an attribute of metrics. */
-const OPERATION = 'JobScheduler.set';
 
 const schedulers = new WeakMap<ModulesContainer, JobScheduler>();
 
@@ -167,7 +165,7 @@ export class JobScheduler {
     if (!runsBackgroundTasks(this.modules)) return;
     const { key, schedule, settings } = runtimeJob;
     const locks = this.findLockService(settings.service);
-    const guard = settings.withoutOverlapping ? new OverlapGuard(locks, key, OPERATION) : undefined;
+    const guard = settings.withoutOverlapping ? new OverlapGuard(locks, key, SCHEDULER_OPERATION) : undefined;
     const callHandler = (): unknown => runtimeJob.handler.call(undefined);
     const call = (): unknown => (guard === undefined ? callHandler() : guard.run(callHandler, getCurrentRun()));
     // A job with a date can be released, because its record prevents a second run if the application sets it again.
@@ -180,7 +178,13 @@ export class JobScheduler {
       typeof schedule === 'number'
         ? { kind: 'date', time: schedule, onFinished }
         : { kind: 'cron', getSchedule: () => schedule, isCalledByScheduler: false };
-    runtimeJob.job = startJob(locks, { name: key, operation: OPERATION, timing, catchUpMs: settings.catchUpMs, call });
+    runtimeJob.job = startJob(locks, {
+      name: key,
+      operation: SCHEDULER_OPERATION,
+      timing,
+      catchUpMs: settings.catchUpMs,
+      call,
+    });
   }
 
   /**
@@ -190,7 +194,7 @@ export class JobScheduler {
    */
   private findLockService(name: string): LockManager {
     const module = getLockModules(this.modules).find((each) => each.name === name);
-    if (module?.injected !== undefined) return MockSubstitute.resolve(module.injected, OPERATION);
+    if (module?.injected !== undefined) return MockSubstitute.resolve(module.injected, SCHEDULER_OPERATION);
     throw new LockConfigError(`there is no lock service '${name}'. Import ${formatModuleImport(name)}.`);
   }
 

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import type { WriteResult } from '../../../backends/cas/cas-store.interface.js';
 import { systemClock } from '../../../utils/clock.js';
+import { sleep } from '../../../utils/sleep.js';
 import { edgeCaseKeys } from '../edge-case-keys.js';
 import {
   assertConflict,
@@ -68,6 +69,21 @@ export const valuesCases: readonly StoreCase[] = [
     },
   },
   {
+    name: 'exactly one of a concurrent deletion and update succeeds',
+    async run({ store, other }) {
+      for (let round = 0; round < 20; round += 1) {
+        const key = `key ${round}`;
+        const version = await writeValue(store, key, A);
+        const [first, second] = round % 2 === 0 ? [null, B] : [B, null];
+        const results = await Promise.all([
+          sendWrite(store, createWrite(key, first, version)),
+          sendWrite(other, createWrite(key, second, version)),
+        ]);
+        assert.equal(results.filter(({ ok }) => ok).length, 1, 'number of concurrent writes that have succeeded');
+      }
+    },
+  },
+  {
     name: 'any key has a value of its own',
     async run({ store, other }) {
       await forEachKey(store, edgeCaseKeys, (key) => writeValue(store, key, Buffer.from(key)));
@@ -91,6 +107,8 @@ export const valuesCases: readonly StoreCase[] = [
     async run({ store, other }) {
       const startedAt = systemClock.now();
       const version = await writeValue(store, 'key', A);
+      // An age below a millisecond would hide a wrong unit of `writtenAt`.
+      await sleep({ clock: systemClock }, CLOCK_RESOLUTION_MS, undefined, true);
       const { ageMs, writtenAt } = await readValue(other, 'key');
       if (ageMs === undefined) return;
       const elapsedMs = systemClock.now() - startedAt;

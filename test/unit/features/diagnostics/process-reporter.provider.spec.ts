@@ -92,7 +92,7 @@ describe('a lock service', () => {
     expect(await readReports(backend.records)).toMatchObject([{ state: 'stopped' }]);
   });
 
-  it('reports the key of a refused call, but not that of a skipped job', async () => {
+  it('reports the key of a refused call, and marks that of a skipped job', async () => {
     const backend = new MemoryBackend();
     const app = await start({ backend, drainMs: 0 });
     const locks = app.get(LockService);
@@ -100,7 +100,9 @@ describe('a lock service', () => {
     await locks.acquire(['order', 'report']);
     await Promise.all([locks.tryAcquire('order'), locks.tryAcquire('report', { operation: 'Reports.send' })]);
     triggerReporter(locks, 6);
-    expect(await readReports(backend.records)).toMatchObject([{ examples: [{ key: 'order', count: 1 }] }]);
+    const [report] = await readReports(backend.records);
+    const isSkipByKey = Object.fromEntries(report!.examples.map(({ isSkip = false, key }) => [key, isSkip]));
+    expect(isSkipByKey).toEqual({ order: false, report: true });
     await app.close();
   });
 

@@ -45,6 +45,29 @@ const DEFECTS: [string, string, (store: MemoryStore) => CasStore][] = [
     () => createMapStore({ isAtomic: false }),
   ],
   [
+    'compares and deletes in two steps',
+    'exactly one of a concurrent deletion and update',
+    (store) =>
+      createStore(
+        (key) => store.read(key),
+        async (write) => {
+          if (write.next !== null) return store.write(write);
+          const current = await store.read(write.key);
+          if ((current?.version ?? null) !== write.expected) return { ok: false, current };
+          return store.write({ ...write, expected: (await store.read(write.key))?.version ?? null });
+        },
+      ),
+  ],
+  [
+    'reports writtenAt in seconds',
+    'ageMs and writtenAt',
+    (store) =>
+      createStore(
+        (key) => store.read(key).then((current) => current && { ...current, writtenAt: current.writtenAt! / 1_000 }),
+        (write) => store.write(write),
+      ),
+  ],
+  [
     'ignores the case of keys',
     'any key has a value of its own',
     (store) =>

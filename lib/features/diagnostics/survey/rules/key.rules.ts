@@ -1,10 +1,10 @@
 import { formatDuration } from '../../../../errors/messages.js';
 import { BLOCKING_WARNING_MS } from '../../../jobs/records/job-record.js';
-import { sum } from '../../reports/operation-report.js';
+import { isBlockedBy } from '../../reports/contended-holds.js';
+import { FAILED_CALLS_WARNING_MS, sum } from '../../reports/operation-report.js';
 import { formatAsCode, formatCaller, formatCount, formatHolderCount } from '../format.js';
 import {
   countWaiters,
-  FAILED_CALLS_WARNING_MS,
   findLiveReports,
   findReportedHolder,
   findSilentReports,
@@ -34,25 +34,32 @@ interface BlockingHold extends LongHold {
 
 /**
  * Finds the long holds that hold up callers, and names the worst one of each operation. A hold is a warning if its lock
- * is lost, if it is the main cause of timeouts, or if it has blocked others for `BLOCKING_WARNING_MS`. Otherwise it is
- * a notice.
+ * is lost, if it is the main cause of timeouts, or if it has blocked callers or a job for `BLOCKING_WARNING_MS`.
+ * Otherwise it is a notice.
  */
 export function detectLongHolds(snapshot: Snapshot): readonly Problem[] {
   const refusalsByKey = sumRefusals(snapshot.operations);
+  const skips = snapshot.operations.flatMap(({ examples }) => examples.filter(({ isSkip }) => isSkip));
   const holdsByOperation = new Map<string | undefined, BlockingHold[]>();
   for (const queue of snapshot.queues) {
     if (hasSilentHolder(snapshot, queue)) continue;
     const refusals = refusalsByKey.get(queue.key);
     const hold = findLongHold(snapshot, queue);
+    if (hold === undefined) continue;
     // A process that has shut down no longer renews the key, and its loss has a finding of its own.
     const isLost =
-      hold?.reported?.isLost === true && findLiveReports(queue.holderProcesses[0], snapshot.processes).length > 0;
-    const effect = hold && (describeEffect(snapshot, hold, refusals) ?? (isLost ? 'and blocks it' : undefined));
-    if (hold === undefined || effect === undefined) continue;
+      hold.reported?.isLost === true && findLiveReports(queue.holderProcesses[0], snapshot.processes).length > 0;
+    const skip = skips.find((each) => isBlockedBy(each, { ...hold.reported, key: queue.key, heldMs: hold.heldMs }));
+    const effect =
+      (skip && `and ${formatAsCode(skip.operation)} skips its ticks`) ??
+      describeEffect(snapshot, hold, refusals) ??
+      (isLost ? 'and blocks it' : undefined);
+    if (effect === undefined) continue;
     // Timeouts from before the hold are not its fault.
     const hasTimeouts = (refusals?.lastTimeoutAgoMs ?? Infinity) < Math.min(hold.heldMs, FAILED_CALLS_WARNING_MS);
     const mayHang =
       isLost ||
+      skip !== undefined ||
       (hasTimeouts && isMainCauseOfTimeouts(snapshot, queue.key)) ||
       getBlockingMs(snapshot, hold, refusals) >= BLOCKING_WARNING_MS;
     const holds = holdsByOperation.get(getOperation(hold)) ?? [];

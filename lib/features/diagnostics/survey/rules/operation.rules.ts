@@ -1,6 +1,7 @@
 import { formatDuration } from '../../../../errors/messages.js';
 import {
   BUCKET_MS,
+  FAILED_CALLS_WARNING_MS,
   FAILURE_OUTCOMES,
   type FailureOutcome,
   OTHER_OPERATIONS,
@@ -9,7 +10,7 @@ import {
   UNNAMED_OPERATION,
 } from '../../reports/operation-report.js';
 import { formatAsCode, formatCount, formatProcessName, formatReason } from '../format.js';
-import { FAILED_CALLS_WARNING_MS, isSameProcess } from '../report-queries.js';
+import { isSameProcess } from '../report-queries.js';
 import type { OperationSummary, Snapshot } from '../snapshot.interface.js';
 import { EVENT_ALARM_MS } from '../survey.constants.js';
 import type { Severity } from '../survey.interface.js';

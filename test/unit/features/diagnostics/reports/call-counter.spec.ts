@@ -178,7 +178,7 @@ it('the rows are bounded, and no call is left out', async () => {
   expect(operations[0]).toMatchObject({ name: '(others)', counts: { ran: [401] } });
 });
 
-it('each operation keeps an example beside thousands of refused keys, but a skipped job has none', async () => {
+it('each operation keeps an example beside thousands of refused keys', async () => {
   jobOperations.add('Job.run');
   await locks.tryAcquire('taken', { operation: 'Job.run' });
   await locks.tryAcquire('taken', { operation });
@@ -186,6 +186,5 @@ it('each operation keeps an example beside thousands of refused keys, but a skip
   const request = { operation: 'Flood.run', waitMs: 0, isLeader: false };
   for (let index = 0; index < 5_000; index += 1) counter.onCallEnded({ request, key: `${index}` }, { type: 'refused' });
   const operations = counter.toReport().examples.map((example) => example.operation);
-  expect(operations.slice(0, 2)).toContain(operation);
-  expect(operations).not.toContain('Job.run');
+  expect(operations.slice(0, 3)).toEqual(expect.arrayContaining([operation, 'Job.run']));
 });
