@@ -121,6 +121,8 @@ describe('the version of a key on a standalone server', () => {
   });
 
   it('rises if an insertion stalls in the server, while another holder comes and goes', async () => {
+    // A server whose clock is ahead may delete the placeholder of the batch, which is then repeated as an upsert.
+    clock.move(0);
     const collection = createTableName();
     const [slow, other] = [open(collection), open(collection)];
     await useKey(other, inBatch);
@@ -129,7 +131,8 @@ describe('the version of a key on a standalone server', () => {
     const writing = alone(slow, 'key', A, null);
     await until('the insertion stalls', async () => {
       const { inprog } = await server.admin.command({ currentOp: 1, failpointMsg: failPoint.configureFailPoint });
-      return inprog.length > 0;
+      // The server has upserts of its own, which stall too.
+      return inprog.some(({ ns }: { ns: string }) => ns.endsWith(`.${collection}`));
     });
     const overtaking = await useKey(other, inBatch).finally(() => server.admin.command({ ...failPoint, mode: 'off' }));
     expect(await writing).toBeGreaterThan(overtaking);
