@@ -116,9 +116,9 @@ export function observeContendedHolds(services: readonly LockManager[]): () => v
   const callbacks = services.map(({ backend, name, [INTERNALS]: { localState } }) => {
     const operations = new Set<string | undefined>();
     return async (result: ObservableResult): Promise<void> => {
-      // An idle process holds no key, and sends nothing. A failing backend has a metric of its own.
+      // An idle process holds no key, and sends nothing. If the read fails, the gauge keeps its values.
       const [firstKey] = localState.listKeys();
-      const holds = firstKey === undefined ? [] : await findContendedHolds(backend).catch(() => []);
+      const holds = firstKey === undefined ? [] : await findContendedHolds(backend);
       for (const { operation } of holds) operations.add(operation);
       // The SDK repeats the last value of a series for ever, so a hold that has ended must be reported as 0.
       for (const operation of operations) {

@@ -115,3 +115,13 @@ it.each<[keyof typeof HOLDERS, keyof typeof CALLERS, 'at once' | 'after three mi
   expect((await observeAfter(7)).isContended).toBe(false);
   expect(await observeAfter(60)).toEqual(both(false));
 });
+
+it('the gauge does not take a failed read of the reports for the end of a hang', async () => {
+  await start(HOLDERS.request());
+  await start(CALLERS['calls with a short wait']());
+  expect((await observeAfter(55)).isContended).toBe(true);
+  jest.spyOn(backend.records, 'list').mockImplementation(() => {
+    throw new Error('no connection');
+  });
+  expect(await telemetry.total('lock.hold.contended')).toBeGreaterThan(0);
+});
