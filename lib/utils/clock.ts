@@ -23,6 +23,8 @@ export interface Clock {
    * the requests that it has collected. The process stays alive until then.
    */
   setImmediate(callback: () => void): void;
+  /** Returns whether a test is faking the global timers. */
+  isFaked?(): boolean;
 }
 
 /** A timer that was started with `Clock.setTimeout`. */
@@ -33,6 +35,8 @@ export interface TimerHandle {
   ref(): void;
   /** Lets the process exit even though the timer is pending. */
   unref(): void;
+  /** Returns whether this timer belongs to fake timers that their test has removed, so that it never fires. */
+  isOrphaned?(): boolean;
 }
 
 /**
@@ -43,7 +47,7 @@ export interface TimerHandle {
 export const MAX_TIMEOUT_MS = 2 ** 31 - 1;
 
 /** The globals as they were when this module was loaded. A test may replace them with fakes later. */
-const originalGlobals = { Date, performance };
+const originalGlobals = { Date, performance, setTimeout };
 
 /** @internal */
 export const systemClock: Clock = {
@@ -52,15 +56,20 @@ export const systemClock: Clock = {
   // clocks would disagree as they do after a suspend, and no lock would count as held.
   wall: () => new (performance === originalGlobals.performance ? originalGlobals.Date : Date)().getTime(),
   setTimeout(callback, delayMs) {
-    const timeout = setTimeout(callback, Math.min(Math.max(0, delayMs), MAX_TIMEOUT_MS));
+    // A test may replace both functions while the timer is pending.
+    const set = setTimeout;
+    const clear = clearTimeout;
+    const timeout = set(callback, Math.min(Math.max(0, delayMs), MAX_TIMEOUT_MS));
     return {
-      cancel: () => clearTimeout(timeout),
+      cancel: () => clear(timeout),
       ref: () => void timeout.ref(),
       unref: () => void timeout.unref(),
+      isOrphaned: () => set !== setTimeout && set !== originalGlobals.setTimeout,
     };
   },
   // The function of `node:timers` stays real when a test of the application fakes the global timers.
   setImmediate: (callback) => void setImmediate(callback),
+  isFaked: () => setTimeout !== originalGlobals.setTimeout,
 };
 
 /**

@@ -25,6 +25,10 @@ class ActiveTimeClock implements TimerClock {
     return Math.min(this.clock.now(), this.checkDueAt + TIMER_TOLERANCE_MS) - this.blockedMs;
   }
 
+  isFaked(): boolean {
+    return this.clock.isFaked?.() === true;
+  }
+
   setTimeout(callback: () => void, delayMs: number): TimerHandle {
     const { clock } = this;
     let keepsProcessAlive = true;
@@ -57,6 +61,7 @@ class ActiveTimeClock implements TimerClock {
         keepsProcessAlive = false;
         systemTimer.unref();
       },
+      isOrphaned: () => systemTimer.isOrphaned?.() === true,
     };
   }
 

@@ -1,7 +1,7 @@
 import type { Clock, TimerHandle } from './clock.js';
 
 /** The part of a clock that a TimerHeap uses. */
-export type TimerClock = Pick<Clock, 'now' | 'setTimeout'>;
+export type TimerClock = Pick<Clock, 'now' | 'setTimeout' | 'isFaked'>;
 
 /** A timer in a TimerHeap. */
 export interface Timer {
@@ -49,6 +49,7 @@ export class TimerHeap {
   /** Calls `callback` at the monotonic time `dueAt`. */
   set(dueAt: number, keepsProcessAlive: boolean, callback: () => void): Timer {
     const timer: Timer = { dueAt, keepsProcessAlive, callback, index: this.heap.length };
+    if (this.mayMissSystemTimer()) this.systemTimerDueAt = Infinity;
     this.heap.push(timer);
     this.place(timer, timer.index);
     if (keepsProcessAlive) this.refCount += 1;
@@ -81,6 +82,14 @@ export class TimerHeap {
   unref(): void {
     this.refCount = -Infinity;
     this.systemTimer?.unref();
+  }
+
+  /**
+   * Returns whether the system timer may not fire in the time of the running test. That test may have begun to fake the
+   * timers, or an earlier one may have cleared or removed its fakes. A real timer stays while others wait for it.
+   */
+  private mayMissSystemTimer(): boolean {
+    return this.systemTimer?.isOrphaned?.() === true || (this.heap.length === 0 && this.clock.isFaked?.() === true);
   }
 
   private fireDetached(): void {

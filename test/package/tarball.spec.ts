@@ -1,4 +1,4 @@
-import { execFileSync } from 'node:child_process';
+import { execFileSync, spawnSync } from 'node:child_process';
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -109,6 +109,13 @@ describe('the published package', () => {
     // test/compat/packages/cli.spec.ts runs the command with each backend.
     it('has a command that starts', () => {
       expect(installed.run('node_modules/.bin/nestjs-locked', '--help')).toContain('release');
+    });
+
+    it('has a command that reads its environment variables', () => {
+      const env = { NESTJS_LOCKED_URL: 'redis://127.0.0.1:1', NESTJS_LOCKED_REDIS_CLIENT: 'neither' };
+      const args = ['node_modules/.bin/nestjs-locked', 'status'];
+      const { stderr } = spawnSync(process.execPath, args, { cwd: installed.folder, env, encoding: 'utf8' });
+      expect(stderr).toContain('must be cluster or standalone');
     });
 
     testInstalledPackage(installed, {

@@ -3,15 +3,11 @@ import { Agent as HttpsAgent, request as httpsRequest } from 'node:https';
 import { createBackendClosedError } from '../../errors/lock-config.error.js';
 import { NotSentError, toNotSentError } from '../../errors/not-sent.error.js';
 import { type Clock, systemClock } from '../../utils/clock.js';
+import { getErrorDetails } from '../../utils/get-error-details.js';
 import { hideFromLoggers } from '../../utils/hide-from-loggers.js';
 import { ResponseTimeouts } from '../../utils/response-timeouts.js';
 import { type Timer, TimerHeap } from '../../utils/timer-heap.js';
-import {
-  classifyError,
-  getErrorDetails,
-  type NonRetryableErrors,
-  TLS_ERROR_PATTERN,
-} from '../cas/utils/classify-error.js';
+import { classifyError, type NonRetryableErrors, TLS_ERROR_PATTERN } from '../cas/utils/classify-error.js';
 import { EtcdAuthToken } from './etcd-auth-token.js';
 import { EtcdResponseError, readResponse } from './etcd-response.js';
 import type { EtcdTlsOptions } from './etcd.options.js';

@@ -1,6 +1,6 @@
 import type { MongoClient, MongoClientOptions } from 'mongodb';
 import { LockConfigError } from '../../errors/lock-config.error.js';
-import { getErrorDetails } from '../cas/utils/classify-error.js';
+import { getErrorDetails } from '../../utils/get-error-details.js';
 import { hasDatabase } from './mongo-url.js';
 import type { MongoBackendOptions, MongoClientLike, MongooseConnectionLike } from './mongo.options.js';
 import { SeedList } from './seed-list.js';

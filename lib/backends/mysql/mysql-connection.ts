@@ -1,7 +1,7 @@
 import type { Duplex } from 'node:stream';
 import mysql, { type Connection, type ConnectionOptions } from 'mysql2';
 import { LockConfigError } from '../../errors/lock-config.error.js';
-import { getErrorDetails } from '../cas/utils/classify-error.js';
+import { getErrorDetails } from '../../utils/get-error-details.js';
 import { requestsTls } from '../sql/requests-tls.js';
 import { parseWithClient } from '../sql/resolve-options.js';
 import type { MysqlConnectionOptions } from './mysql.options.js';

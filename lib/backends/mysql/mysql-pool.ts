@@ -1,5 +1,6 @@
 import type { Connection, QueryError } from 'mysql2';
-import { getErrorDetails, type NonRetryableErrors, TLS_ERROR_PATTERN } from '../cas/utils/classify-error.js';
+import { getErrorDetails } from '../../utils/get-error-details.js';
+import { type NonRetryableErrors, TLS_ERROR_PATTERN } from '../cas/utils/classify-error.js';
 import { type Callback, type PoolSettings, SqlPool, type Statement } from '../sql/sql-pool.js';
 import { killStatements, tagStatement } from './kill-statements.js';
 import { type ConnectionSettings, createConnection, destroyConnection, parseSettings } from './mysql-connection.js';

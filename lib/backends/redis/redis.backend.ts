@@ -76,7 +76,7 @@ export class RedisBackend implements LockBackend {
       resolveOptions(options);
     const { clock = systemClock, random = systemRandom } = dependencies;
     this.prefix = prefix;
-    this.checker = new ServerChecker({ minReplicas, acceptLossOnRestart }, onWarning);
+    this.checker = new ServerChecker({ minReplicas, acceptLossOnRestart }, onWarning, clock);
     this.needsDriver = !('client' in connection);
     this.createContext = () => {
       const processId = random.id().slice(0, PROCESS_ID_LENGTH);

@@ -1,6 +1,7 @@
 import { isLockError } from '../../errors/is-lock-error.js';
 import { LockBackendError } from '../../errors/lock-backend.error.js';
 import { LockConfigError } from '../../errors/lock-config.error.js';
+import { getErrorDetails } from '../../utils/get-error-details.js';
 
 /** Matches the replies of servers and proxies that do not have a command. */
 const UNSUPPORTED_COMMAND =
@@ -66,7 +67,9 @@ const MESSAGE_REPLACEMENTS = [
 export function classifyError(error: unknown, isCluster: boolean): Error {
   if (isLockError(error)) return error;
   // If no node of a Cluster is usable, ioredis puts the actual reason in `lastNodeError`.
-  const { name = 'Error', message = String(error) }: Partial<Error> = Object(error).lastNodeError ?? Object(error);
+  const reason: unknown = Object(error).lastNodeError ?? error;
+  const { name = 'Error' }: Partial<Error> = Object(reason);
+  const { message } = getErrorDetails(reason);
   const cause = Object.assign(new Error(message), { name });
   if (/\bOOM\b/.test(message)) {
     const description = `redis: the server is out of memory, and grants no new locks until some is freed (${message})`;

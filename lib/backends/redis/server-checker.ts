@@ -1,9 +1,11 @@
 import { LockConfigError } from '../../errors/lock-config.error.js';
+import type { Clock, TimerHandle } from '../../utils/clock.js';
 import type { RedisBucket } from './redis-bucket.js';
 import type { RedisTransport } from './redis-transport.interface.js';
 import {
   getServerNotes,
   getServerWarnings,
+  isLoading,
   NO_INFO_CONSEQUENCE,
   NO_PERSISTENCE_WARNING,
   type ServerExpectations,
@@ -17,6 +19,9 @@ const CONSEQUENCES = {
   channel: 'every lock that may wait fails',
 } as const;
 type CheckName = keyof typeof CONSEQUENCES;
+
+/** How often a server that is loading its data is checked again. */
+const RECHECK_INTERVAL_MS = 1_000;
 
 /** The connections that are checked. */
 interface CheckTarget {
@@ -37,11 +42,13 @@ export class ServerChecker {
     channel: [],
   };
   private latestNotes: readonly string[] = [];
+  private recheckTimer: TimerHandle | undefined;
 
   /** @param onWarning Receives each warning when it begins. */
   constructor(
     private readonly expectations: Omit<ServerExpectations, 'isCluster'>,
     private readonly onWarning: (warning: string) => void,
+    private readonly clock: Clock,
   ) {}
 
   get warnings(): readonly string[] {
@@ -70,7 +77,7 @@ export class ServerChecker {
         },
       );
     await Promise.all([
-      this.checkSettings(transport, primaries).catch((error: unknown) => explain('settings', error)),
+      this.checkSettings(target, primaries).catch((error: unknown) => explain('settings', error)),
       this.expectations.minReplicas > 0 && checkPermission('wait', transport.verifyWait(keyPrefix)),
       checkPermission('script', transport.verifyPermissions(keyPrefix)),
       checkPermission('channel', channel.subscribe()),
@@ -78,7 +85,8 @@ export class ServerChecker {
     return errors;
   }
 
-  private async checkSettings(transport: RedisTransport, primaries: 'any' | 'all'): Promise<void> {
+  private async checkSettings(target: CheckTarget, primaries: 'any' | 'all'): Promise<void> {
+    const { transport } = target;
     const { isCluster } = transport;
     const expectations = { ...this.expectations, isCluster };
     const infos = await transport.info(primaries);
@@ -87,6 +95,16 @@ export class ServerChecker {
     if (isCluster && primaries === 'any') warnings.unshift(...this.warningsByCheck.settings);
     else this.latestNotes = getServerNotes(infos, expectations);
     this.setWarnings('settings', warnings);
+    if (infos.some(isLoading)) this.scheduleRecheck(target, primaries);
+  }
+
+  private scheduleRecheck(target: CheckTarget, primaries: 'any' | 'all'): void {
+    this.recheckTimer?.cancel();
+    this.recheckTimer = this.clock.setTimeout(() => {
+      // If the connection has failed, the next one is checked.
+      if (!target.isClosed) this.checkSettings(target, primaries).catch(() => undefined);
+    }, RECHECK_INTERVAL_MS);
+    this.recheckTimer.unref();
   }
 
   private setWarnings(name: CheckName, warnings: readonly string[]): void {

@@ -33,7 +33,7 @@ export function getServerWarnings(info: string, expectations: ServerExpectations
   const warnings: string[] = [];
 
   const standbys = countStandbys(fields);
-  if (fields.get('aof_enabled') === '0' && standbys === 0 && !acceptLossOnRestart)
+  if (fields.get('aof_enabled') === '0' && standbys === 0 && !acceptLossOnRestart && !isLoading(info))
     warnings.push(NO_PERSISTENCE_WARNING);
   if (standbys < minReplicas) {
     warnings.push(
@@ -92,6 +92,11 @@ export function getServerNotes(infos: readonly string[], expectations: ServerExp
     );
   }
   return notes;
+}
+
+/** Returns whether a server is loading its data. Until it has finished, it reports that it has no append-only file. */
+export function isLoading(info: string): boolean {
+  return parseInfo(info).get('loading') === '1';
 }
 
 function getRestartNotes(fields: ReadonlyMap<string, string>): string[] {

@@ -1,4 +1,5 @@
 import { LockConfigError } from '../../errors/lock-config.error.js';
+import { getErrorDetails } from '../../utils/get-error-details.js';
 import {
   BOOLEAN_RULE,
   isIntegerInRange,
@@ -8,7 +9,6 @@ import {
   type OptionRules,
   validateBackendOptions,
 } from '../../utils/validate-options.js';
-import { getErrorDetails } from '../cas/utils/classify-error.js';
 import { COMMAND_TIMEOUT_RULE, DEFAULT_COMMAND_TIMEOUT_MS, DRIFT_RATIO_RULE } from '../cas/utils/option-rules.js';
 import type { SqlBackendOptions } from './sql-backend.options.js';
 import type { PoolSettings } from './sql-pool.js';

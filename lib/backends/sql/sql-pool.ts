@@ -1,10 +1,11 @@
 import { once } from 'node:events';
 import { createBackendClosedError } from '../../errors/lock-config.error.js';
 import { toNotSentError } from '../../errors/not-sent.error.js';
+import { getErrorDetails } from '../../utils/get-error-details.js';
 import { ResponseTimeouts } from '../../utils/response-timeouts.js';
 import { WaitGroup } from '../../utils/wait-group.js';
 import { waitWithTimeout } from '../../utils/wait-with-timeout.js';
-import { classifyError, getErrorDetails, type NonRetryableErrors } from '../cas/utils/classify-error.js';
+import { classifyError, type NonRetryableErrors } from '../cas/utils/classify-error.js';
 import { AbandonedConnections } from './abandoned-connections.js';
 
 /** An SQL statement. Each statement runs as a separate transaction. */

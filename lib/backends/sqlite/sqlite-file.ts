@@ -3,6 +3,7 @@ import { DEFAULT_LOCK_TABLE } from '../../core/contract/default-namespaces.js';
 import { LockConfigError } from '../../errors/lock-config.error.js';
 import { quote } from '../../errors/messages.js';
 import type { CasWrite, VersionedValue, WriteResult } from '../cas/cas-store.interface.js';
+import { isMountPoint } from './is-mount-point.js';
 import type { OpenSqlite, SqliteDatabase, SqliteStatement } from './sqlite.driver.js';
 
 /** Identifies a database file that this backend has created: "nlck" in ASCII. */
@@ -45,6 +46,12 @@ const SCHEMA_SQL = `
 
 type Write = Pick<CasWrite, 'key' | 'next' | 'expected'>;
 
+/** Replacements for what a test cannot arrange on its machine. */
+interface SqliteFileDependencies {
+  readonly minFreeBytes?: number;
+  readonly readMounts?: () => string;
+}
+
 /**
  * One connection to the SQLite file that stores the locks. All calls are synchronous, and take about 0.1 ms. If another
  * process is writing, a call throws a "database is locked" error immediately instead of blocking the event loop.
@@ -71,12 +78,13 @@ export class SqliteFile {
   /**
    * Opens the file, and creates it if it does not exist. The directory must exist.
    *
-   * @throws LockConfigError if the file belongs to another application, or is on a network file system.
+   * @throws LockConfigError if the file belongs to another application, is on a network file system, or is mounted
+   * without its folder.
    */
   constructor(
     open: OpenSqlite,
     private readonly path: string,
-    private readonly minFreeBytes = MIN_FREE_BYTES,
+    private readonly dependencies: SqliteFileDependencies = {},
   ) {
     this.database = open(path);
     try {
@@ -129,7 +137,7 @@ export class SqliteFile {
   }
 
   private hasFreeSpace(): boolean {
-    return getFreeBytes(this.path) >= this.minFreeBytes;
+    return getFreeBytes(this.path) >= (this.dependencies.minFreeBytes ?? MIN_FREE_BYTES);
   }
 
   /** Performs a write within a transaction. Returns undefined if the write needs free space, and there is none. */
@@ -170,6 +178,13 @@ export class SqliteFile {
     const { database } = this;
     // Do not let SQLite wait for other writers, which would block the event loop. `SqliteStore` retries instead.
     database.exec('PRAGMA busy_timeout = 0');
+    // SQLite follows symbolic links, and keeps its log and its shared memory in the folder of the real file.
+    const { file: realPath } = database.prepare('PRAGMA database_list').get() as { readonly file: string };
+    if (isMountPoint(realPath, this.dependencies.readMounts)) {
+      throw new LockConfigError(
+        `SqliteBackend: the file ${quote(this.path)} is mounted without its folder, so two containers could hold the same lock. Mount the folder instead, or mount nothing if only one container uses the file`,
+      );
+    }
     // Check for tables before reading the application id. Another process may be creating the tables right now, and
     // that process sets the id in the same transaction.
     const isNew = this.queryValue('SELECT count(*) FROM sqlite_schema') === 0;
@@ -191,7 +206,7 @@ export class SqliteFile {
       this.skipVersions();
     });
     database.exec('PRAGMA synchronous = NORMAL');
-    if (statSync(`${this.path}-wal`).size < RESERVED_BYTES) {
+    if (statSync(`${realPath}-wal`).size < RESERVED_BYTES) {
       // Preallocate the space by creating and dropping a large table. This takes two transactions: the first has to
       // commit to write the bytes to the log, and the second frees them for reuse.
       database.exec(`CREATE TABLE IF NOT EXISTS spare AS SELECT zeroblob(${RESERVED_BYTES}) AS bytes`);

@@ -4,6 +4,7 @@ import { DEFAULT_LOCK_TABLE } from '../../core/contract/default-namespaces.js';
 import { LockBackendError } from '../../errors/lock-backend.error.js';
 import { quote } from '../../errors/messages.js';
 import { NotSentError } from '../../errors/not-sent.error.js';
+import { getErrorDetails } from '../../utils/get-error-details.js';
 import { ResponseTimeouts } from '../../utils/response-timeouts.js';
 import type { Timer } from '../../utils/timer-heap.js';
 import {
@@ -15,7 +16,7 @@ import {
 } from '../../utils/validate-options.js';
 import type { CasStore, CasWrite, VersionedValue, WriteResult } from '../cas/cas-store.interface.js';
 import type { ClockDriftOptions } from '../cas/cas.backend.js';
-import { classifyError, getErrorDetails, type NonRetryableErrors } from '../cas/utils/classify-error.js';
+import { classifyError, type NonRetryableErrors } from '../cas/utils/classify-error.js';
 import { DRIFT_RATIO_RULE } from '../cas/utils/option-rules.js';
 import { listInPages } from '../cas/utils/paginate.js';
 import { SqliteFile, VERSION_TABLE } from './sqlite-file.js';

@@ -1,4 +1,5 @@
 import type { LockLostError } from '../../errors/lock-lost.error.js';
+import type { ObservedLock } from './lock-observer.interface.js';
 
 /**
  * The symbol under which locks and lock managers expose their internals to other parts of this package. The members
@@ -22,7 +23,7 @@ export interface LockInternals {
   /** Returns how many callers may hold one of the lock's keys at the same time, in this lock's mode. */
   getMaxHolders(key: string): number;
   /** Returns the lock that has acquired one of this lock's keys. It is the same for all nested calls for that key. */
-  getOriginalLock(key: string): LockInternals;
+  getOriginalLock(key: string): OriginalLock;
   /** Renews the lease now. Resolves when the renewal has succeeded, failed or timed out. */
   renewAndWait(): Promise<void>;
   /**
@@ -48,3 +49,6 @@ export interface LockInternals {
   /** Turns `await using` into a no-op for this lock. */
   disableDispose(): void;
 }
+
+/** The lock that has acquired one key. */
+export type OriginalLock = LockInternals & ObservedLock;

@@ -1,5 +1,6 @@
 import type { LossReason } from '../../errors/lock-lost.error.js';
 import type { LockError } from '../../errors/lock.error.js';
+import type { OriginalLock } from '../api/internals.js';
 import type { Runtime } from '../runtime/runtime.js';
 import { LockHandle } from './lock-handle.js';
 
@@ -36,6 +37,10 @@ export class CompositeLockHandle extends LockHandle {
     return new Map(all.filter(([key]) => this.keys.includes(key)).toSorted(([a], [b]) => (a < b ? -1 : 1)));
   }
 
+  get isInDoubt(): boolean {
+    return this.parts.some(({ isInDoubt }) => isInDoubt);
+  }
+
   protected override get outerLock(): LockHandle | undefined {
     return this.finishNestedCall && this.parts[0];
   }
@@ -48,7 +53,7 @@ export class CompositeLockHandle extends LockHandle {
     return this.getOriginalLock(key).getMaxHolders(key);
   }
 
-  override getOriginalLock(key: string): LockHandle {
+  getOriginalLock(key: string): LockHandle & OriginalLock {
     return this.parts.find((part) => part.keys.includes(key))!.getOriginalLock(key);
   }
 

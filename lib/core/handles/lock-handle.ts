@@ -7,7 +7,7 @@ import { allowManyListeners } from '../../utils/abort.js';
 import { INSPECT } from '../../utils/hide-from-loggers.js';
 import { Semaphore } from '../../utils/semaphore.js';
 import type { Timer } from '../../utils/timer-heap.js';
-import { INTERNALS, type LockInternals } from '../api/internals.js';
+import { INTERNALS, type LockInternals, type OriginalLock } from '../api/internals.js';
 import type { Lock } from '../api/lock.interface.js';
 import { isTestDouble } from '../contract/test-double.js';
 import type { Runtime } from '../runtime/runtime.js';
@@ -30,6 +30,8 @@ export abstract class LockHandle implements Lock, LockInternals {
   abstract readonly keys: readonly string[];
   abstract readonly fencingTokens: ReadonlyMap<string, bigint>;
   abstract readonly waitedMs: number;
+  /** Whether only the backend can tell if the lock is held, as after a clock jump. */
+  abstract readonly isInDoubt: boolean;
   readonly isReentered: boolean = false;
 
   /** The loss or the request to stop, whichever came first. */
@@ -58,6 +60,7 @@ export abstract class LockHandle implements Lock, LockInternals {
   constructor(readonly runtime: Runtime) {}
 
   abstract getMaxHolders(key: string): number;
+  abstract getOriginalLock(key: string): LockHandle & OriginalLock;
   abstract renewAndWait(): Promise<void>;
   /** Takes the lock away from its caller, and lets other callers acquire the key even if the body is still running. */
   abstract revoke(reason: LossReason): void;
@@ -156,10 +159,6 @@ export abstract class LockHandle implements Lock, LockInternals {
     return this.lossError !== undefined || this.isFinished;
   }
 
-  getOriginalLock(_key: string): LockHandle {
-    return this;
-  }
-
   /** Like `remainingMs`, but does not drop to 0 on `release`, because a nested call may retain the lock. */
   checkRemainingMs(): number {
     const ownedMs = this.checkOwnedMs();
@@ -176,7 +175,12 @@ export abstract class LockHandle implements Lock, LockInternals {
 
   assertHeld(): void {
     if (this.held) return;
-    throw this.lossError ?? new LockLostError(this.key, this.released ? 'released' : 'clock-jump');
+    // If the process was paused, the lease may have expired before its timer could run.
+    this.runtime.timers.runOverdue();
+    if (this.lossError !== undefined) throw this.lossError;
+    if (this.released) throw new LockLostError(this.key, 'released');
+    // The wall clock is rounded, so `held` may turn false just before the timer of the lease is due.
+    throw new LockLostError(this.key, this.isInDoubt ? 'clock-jump' : 'lease-expired');
   }
 
   /**

@@ -107,6 +107,12 @@ export class Lease {
     return this.runtime.clock.now() - this.confirmedAt.monotonic;
   }
 
+  /** Whether only the backend can tell if the lease is valid, because it is suspect or the clocks disagree. */
+  get isInDoubt(): boolean {
+    const { runtime, confirmedAt, grantedMs } = this;
+    return this.suspectSince > -Infinity || getRemainingLeaseMs(runtime.clock, confirmedAt, grantedMs) === undefined;
+  }
+
   private get hasExpired(): boolean {
     return this.runtime.clock.now() >= this.deadline;
   }

@@ -54,6 +54,10 @@ export class SingleLockHandle<C extends Claim> extends LockHandle {
     return [this.claim.spec.key];
   }
 
+  get isInDoubt(): boolean {
+    return this.claim.lease.isInDoubt;
+  }
+
   /** The monotonic time until which `minHoldMs` keeps the key locked, or 0 without `minHoldMs`. */
   get minHoldUntil(): number {
     return this.minHoldDeadline;
@@ -66,6 +70,10 @@ export class SingleLockHandle<C extends Claim> extends LockHandle {
 
   getMaxHolders(): number {
     return this.maxHolders;
+  }
+
+  getOriginalLock(): this {
+    return this;
   }
 
   revoke(reason: LossReason): void {

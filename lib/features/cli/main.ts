@@ -5,14 +5,7 @@ import { Output, type Terminal } from './output.js';
 import { runCli } from './run-cli.js';
 
 const argv = process.argv.slice(2);
-const { stdin, stdout, stderr } = process;
-const env = {
-  NESTJS_LOCKED_URL: process.env.NESTJS_LOCKED_URL,
-  NESTJS_LOCKED_PREFIX: process.env.NESTJS_LOCKED_PREFIX,
-  NESTJS_LOCKED_TABLE: process.env.NESTJS_LOCKED_TABLE,
-  NESTJS_LOCKED_DATABASE: process.env.NESTJS_LOCKED_DATABASE,
-  NO_COLOR: process.env.NO_COLOR,
-};
+const { env, stdin, stdout, stderr } = process;
 const terminal: Terminal = { env, stdin, stdout, stderr };
 const output = new Output(argv, terminal);
 

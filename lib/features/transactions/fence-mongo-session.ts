@@ -8,6 +8,9 @@ import { isDatabaseError } from './database-errors.js';
 import { createFencedError, FENCE_TIMEOUT_MS, rejectBlockedFence } from './fence-errors.js';
 import { DEFAULT_TABLE } from './statements.js';
 
+/** Before its version 5.7, the driver can return a document only inside the metadata. */
+const UPSERT_OPTIONS = { upsert: true, returnDocument: 'after', includeResultMetadata: true };
+
 /** The sessions whose fences have passed for one key of one lock. */
 class FencedSessions {
   private static readonly byOriginalLock = new WeakMap<LockInternals, FencedSessions>();
@@ -73,9 +76,9 @@ export async function fenceMongoSession(
   for (const [key, token] of lock.fencingTokens) {
     // `writer` makes each update change the document. An update that changes nothing would conflict with no other.
     const update = { $max: { token }, $set: { writer: randomUUID() }, $currentDate: { updatedAt: true } };
-    const stored = await database
+    const { value: stored } = await database
       .collection(name)
-      .findOneAndUpdate({ _id: key }, update, { session, upsert: true, returnDocument: 'after' })
+      .findOneAndUpdate({ _id: key }, update, { session, ...UPSERT_OPTIONS })
       .catch((error: unknown) => {
         if (!isDatabaseError(error, 'writeConflict')) throw error;
         // An open transaction blocks this one if it has any of the keys, whichever has caused the conflict.

@@ -9,6 +9,7 @@ import { FenceGate } from './fence-gate.js';
 import type { SqlFenceOptions } from './fence.types.js';
 import { qualifyFenceTable } from './sql-dialects.js';
 import { type KeyTokenPairs, TokenTable } from './token-table.js';
+import { warnIfOpenAtRelease } from './warn-if-open-at-release.js';
 
 /** How many fences have passed for a key, by the lock that has acquired the key. */
 const passCounts = new WeakMap<LockInternals, number>();
@@ -39,6 +40,7 @@ export async function fenceSqlTransaction(lock: Lock, client: SqlClient, options
   await passFence(lock, table, [...lock.fencingTokens]);
   // The lock may have been lost during the wait.
   await confirmLock(lock);
+  warnIfOpenAtRelease(lock, client);
 }
 
 async function passFence(lock: Lock, table: TokenTable, tokens: KeyTokenPairs): Promise<void> {

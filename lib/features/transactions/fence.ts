@@ -55,13 +55,17 @@ const MONGO_RULES: OptionRules<MongoFenceOptions> = {
  * Only transactions that call `fence` are protected, and only against other holders of the keys of this one lock. An
  * earlier statement of the transaction may have read data from before the commit of the previous holder.
  *
+ * If a key is released while its latest fenced transaction is still open, the process emits a `LockTransactionWarning`,
+ * once for each operation. Only the transactions of TypeORM, Knex and Prisma 8 tell that.
+ *
  * With a lock of `TestingBackend`, `NoopLockService` or a mocked LockService, an object that is not recognized is
  * skipped, so that a unit test can pass a mock.
  *
  * @param transaction The transaction of TypeORM, Prisma, Drizzle, Kysely, Knex or MikroORM, a connection of `pg` or
  * `mysql2` that has begun one, a session of MongoDB or Mongoose, or `{ dialect, query }` for another SQL client.
- * Some libraries have a session whose type includes null or undefined. These values are refused.
- * @param options Prisma needs `{ dialect }`, and a session needs `{ database }`.
+ * Prisma 8 is supported only on PostgreSQL. Some libraries have a session whose type includes null or undefined. These
+ * values are refused.
+ * @param options Prisma 6 and 7 need `{ dialect }`, and a session needs `{ database }`.
  * @throws LockLostError if the lock has been lost, or if a later holder has already stored its token.
  * @throws LockConfigError if there is no exclusive lock or no open transaction, if the lock is only that of a job's
  * tick, or if another transaction stays open beyond that limit.
@@ -108,10 +112,10 @@ async function fenceTransaction(lock: Lock, transaction: object, options: AnyFen
   }
   if (lock[INTERNALS].isFromTestDouble) return;
   throw new LockConfigError(
-    'fence() does not recognize this transaction. Pass the transaction object (not a repository) of TypeORM, Prisma, ' +
-      'Drizzle on PostgreSQL or MySQL, Kysely, Knex, MikroORM, pg or mysql2, or a session of MongoDB. With another SQL ' +
-      'client, write fence({ dialect, query }). To pass a mock in a test, take the lock from TestingBackend or ' +
-      'NoopLockService.',
+    'fence() does not recognize this transaction. Pass the transaction object (not a repository) of TypeORM, Prisma ' +
+      '6 or 7, Prisma 8 on PostgreSQL, Drizzle on PostgreSQL or MySQL, Kysely, Knex, MikroORM, pg or mysql2, or a ' +
+      'session of MongoDB. With another SQL client, write fence({ dialect, query }). To pass a mock in a test, take ' +
+      'the lock from TestingBackend or NoopLockService.',
     lock.key,
   );
 }

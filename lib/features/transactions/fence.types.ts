@@ -30,7 +30,8 @@ type MongoSession = With<'inTransaction' | 'withTransaction'>;
 export type FenceableTransaction =
   | With<'withRepository' | 'query'> // EntityManager of TypeORM
   | With<'isTransactionActive' | 'query'> // QueryRunner of TypeORM
-  | PrismaTransaction
+  | PrismaTransaction // Prisma 6 and 7
+  | With<'invalidated' | 'nativeEnums' | 'raw'> // Prisma 8 on PostgreSQL
   | With<'transaction' | 'select' | 'execute'> // Drizzle
   | With<'isTransaction' | 'executeQuery'> // Kysely
   | With<'transactionProvider' | 'raw'> // Knex
@@ -44,7 +45,7 @@ export type FenceableTransaction =
 export interface SqlFenceOptions {
   /** The lock that protects the transaction. Default: the innermost lock of the running code. */
   readonly lock?: Lock | undefined;
-  /** The kind of database. Default: what the transaction tells. Prisma does not tell it. */
+  /** The kind of database. Default: what the transaction tells. Prisma 6 and 7 do not tell it. */
   readonly dialect?: SqlDialect | undefined;
   /**
    * The table of fencing tokens, which may include a schema. Default: `'nestjs_locked_fences'`. On PostgreSQL, a name

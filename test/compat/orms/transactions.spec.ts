@@ -77,6 +77,9 @@ const MIKRO_ORM_7 = {
   '@mikro-orm/nestjs': '7.1.0',
   '@mikro-orm/postgresql': '7.2.5',
 };
+const PRISMA_8 = { ...getPinnedVersions('pg'), '@prisma/orm-postgres': '8.0.1' };
+/** This version has version 5.1 of the driver, which always returns a document inside its metadata. */
+const MONGOOSE_7 = { mongoose: '7.0.5' };
 
 const SNIPPETS_FOLDER = join(ROOT, 'docs/snippets/orms');
 const SNIPPETS = ['typeorm', 'typeorm-transactional', 'mikro-orm', 'mongoose'];
@@ -85,6 +88,7 @@ const SNIPPETS = ['typeorm', 'typeorm-transactional', 'mikro-orm', 'mongoose'];
 const orms = new Installation();
 const olderOrms = new Installation();
 const mikroOrm7 = new Installation();
+const prisma8AndMongoose7 = new Installation();
 const limit = limitConcurrency(3);
 let postgres: PostgresServer;
 let mariaDb: MariaDbServer;
@@ -100,6 +104,7 @@ beforeAll(async () => {
   orms.install({ ...COMMON, ...ORMS, ...own });
   olderOrms.install({ ...COMMON, ...OLDER_ORMS, ...own });
   mikroOrm7.install({ ...COMMON, ...MIKRO_ORM_7, ...own });
+  prisma8AndMongoose7.install({ ...COMMON, ...PRISMA_8, ...MONGOOSE_7, ...own });
   for (const installation of [orms, olderOrms]) {
     generatePrismaClient(installation, 'postgres', 'prisma');
     generatePrismaClient(installation, 'mysql', 'mysql');
@@ -111,6 +116,7 @@ beforeAll(async () => {
   );
   compile(olderOrms, [], ['typeorm', 'prisma', 'kysely', 'mongoose']);
   compile(mikroOrm7, ['mikro-orm'], ['mikro-orm']);
+  compile(prisma8AndMongoose7, [], ['prisma-8', 'mongoose']);
   await Promise.all([
     startPostgres().then((server) => (postgres = server)),
     startMariaDb().then((server) => (mariaDb = server)),
@@ -122,9 +128,7 @@ beforeAll(async () => {
 
 afterAll(async () => {
   await Promise.all([postgres, mariaDb, mySql, mongoDb, redis].map((server) => server?.stop()));
-  orms.remove();
-  olderOrms.remove();
-  mikroOrm7.remove();
+  for (const installation of [orms, olderOrms, mikroOrm7, prisma8AndMongoose7]) installation.remove();
 });
 
 type Setup = [name: string, orm: string, modes: string[], Installation, databases: (() => Promise<string>)[]];
@@ -159,6 +163,7 @@ describe("fence() protects the application's own transaction of", () => {
     ['TypeORM 1', 'typeorm', ['direct'], orms, onSql],
     ['Prisma 6', 'prisma', ['direct'], olderOrms, onSql],
     ['Prisma 7', 'prisma', ['direct'], orms, onSql],
+    ['Prisma 8', 'prisma-8', ['direct'], prisma8AndMongoose7, [onPostgres]],
     ['Drizzle', 'drizzle', ['direct'], orms, onSql],
     ['Drizzle and postgres.js', 'drizzle', ['postgres-js'], orms, [onPostgres]],
     ['Kysely 0.28', 'kysely', ['direct'], olderOrms, onSql],
@@ -172,6 +177,7 @@ describe("fence() protects the application's own transaction of", () => {
     ['mysql2', 'mysql2', ['direct'], orms, onMySql],
     ['MongoDB 6', 'mongodb', ['direct'], olderOrms, onMongoDb],
     ['MongoDB 7', 'mongodb', ['direct'], orms, onMongoDb],
+    ['Mongoose 7', 'mongoose', ['direct'], prisma8AndMongoose7, onMongoDb],
     ['Mongoose 8.5', 'mongoose', ['direct', 'storage'], olderOrms, onMongoDb],
     ['Mongoose 9', 'mongoose', ['direct', 'storage'], orms, onMongoDb],
   ])('%s', (...setup) => expectPasses('own-transaction', setup));
@@ -289,6 +295,6 @@ async function runScript(installation: Installation, args: string[], env: NodeJS
 }
 
 function getNode(installation: Installation): string {
-  // MikroORM 7 needs Node.js 22.
-  return installation === mikroOrm7 ? requireNodeWithSqlite() : process.execPath;
+  // MikroORM 7 and Prisma 8 need Node.js 22.
+  return [mikroOrm7, prisma8AndMongoose7].includes(installation) ? requireNodeWithSqlite() : process.execPath;
 }

@@ -1,4 +1,6 @@
+import { once } from 'node:events';
 import { mkdirSync } from 'node:fs';
+import { connect } from 'node:net';
 import { join } from 'node:path';
 import { inspect } from 'node:util';
 import { afterAll, beforeAll, describe, expect, jest, test } from '@jest/globals';
@@ -309,6 +311,20 @@ describe('the classification of a failed command', () => {
     expect(nameOf('self-signed certificate in certificate chain')).toBe('LockConfigError');
     expect(nameOf('unable to verify the first certificate')).toBe('LockConfigError');
     expect(nameOf("Hostname/IP does not match certificate's altnames")).toBe('LockConfigError');
+  });
+
+  test('keeps the reason if all addresses of a host refuse the connection', async () => {
+    const addresses = ['127.0.0.1', '127.0.0.2'].map((address) => ({ address, family: 4 }));
+    const socket = connect({
+      host: 'redis',
+      port: 1,
+      autoSelectFamily: true,
+      lookup: (_, __, done) => done(null, addresses),
+    });
+    const [error] = (await once(socket, 'error')) as [Error];
+    expect(error.message).toBe('');
+    for (const each of [error, { lastNodeError: error }])
+      expect(classifyError(each, false).message).toBe('connect ECONNREFUSED 127.0.0.1:1');
   });
 
   test('names no option of ioredis', () => {

@@ -1,7 +1,12 @@
 import { PassThrough } from 'node:stream';
 import { describe, expect, jest, test } from '@jest/globals';
 import { NestFactory } from '@nestjs/core';
-import { getServerNotes, getServerWarnings } from '../../../lib/backends/redis/server-warnings.js';
+import { createClient } from 'redis';
+import {
+  getServerNotes,
+  getServerWarnings,
+  NO_PERSISTENCE_WARNING,
+} from '../../../lib/backends/redis/server-warnings.js';
 import { RedisBackend } from '../../../lib/entries/redis.js';
 import { type CheckOutput } from '../../../lib/features/cli/json-output.interface.js';
 import { type OpenBackendOptions } from '../../../lib/features/cli/open-backend.js';
@@ -101,6 +106,37 @@ describe('a warning', () => {
     await redis.server.kill();
     await expect(backend.verify()).rejects.toThrow();
     expect(backend.warnings).toHaveLength(1);
+  });
+});
+
+describe('a server that is loading its data', () => {
+  /** Connects a backend while the server loads, which goes on until `finish` is called. */
+  async function connectDuringLoading(redis: TestRedis, appendonly: 'yes' | 'no') {
+    const config = { appendonly, 'enable-debug-command': 'yes', 'loading-process-events-interval-bytes': 1_024 };
+    const { admin, url } = await redis.startOtherServer(config);
+    // The client of the package redis, unlike that of ioredis, does not wait for the end of the loading.
+    const backend = redis.backend({ client: createClient({ url }) });
+    const observer = await createClient({ url }).connect();
+    redis.cleanups.push(async () => observer.destroy());
+    await admin.eval("for i = 1, 200000 do redis.call('SET', i, i) end", 0);
+    await admin.config('SET', 'key-load-delay', 500, 'maxmemory', '1gb', 'maxmemory-policy', 'allkeys-lru');
+    const loaded = admin.call('DEBUG', appendonly === 'yes' ? 'LOADAOF' : 'RELOAD');
+    await until('the server loads', async () => /\nloading:1.*aof_enabled:0/s.test(await observer.info()));
+    await expect(backend.verify()).rejects.toThrow('LOADING');
+    return { backend, finish: () => observer.configSet('key-load-delay', '0').then(() => loaded) };
+  }
+
+  it('causes no warning about the append-only file that it loads', async (redis) => {
+    const { backend, finish } = await connectDuringLoading(redis, 'yes');
+    const { warnings } = backend;
+    await finish();
+    expect(warnings).toEqual([expect.stringContaining('maxmemory-policy')]);
+  });
+
+  it('causes that warning afterwards, if it has no such file', async (redis) => {
+    const { backend, finish } = await connectDuringLoading(redis, 'no');
+    await finish();
+    await until('the warning arrives', () => backend.warnings.includes(NO_PERSISTENCE_WARNING));
   });
 });
 

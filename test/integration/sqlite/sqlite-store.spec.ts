@@ -6,15 +6,18 @@ import {
   mkdirSync,
   mkdtempSync,
   readFileSync,
+  realpathSync,
   rmSync,
   statfsSync,
   statSync,
+  symlinkSync,
   writeFileSync,
 } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, describe, expect, it } from '@jest/globals';
+import { isMountPoint } from '../../../lib/backends/sqlite/is-mount-point.js';
 import { isOnNetworkFileSystem, SqliteFile } from '../../../lib/backends/sqlite/sqlite-file.js';
 import { loadSqlite, type SqliteDatabase } from '../../../lib/backends/sqlite/sqlite.driver.js';
 import { SqliteStore } from '../../../lib/backends/sqlite/sqlite.store.js';
@@ -246,6 +249,31 @@ describeWithSqlite(import.meta.filename, 'SqliteBackend', () => {
       expect(isOnNetworkFileSystem(folder, type(0xff534d42))).toBe(true);
     });
 
+    it('is the same through a symbolic link, even if that link has created it', async () => {
+      const [file, link] = [newFile(), newFile()];
+      symlinkSync(file, link);
+      const version = await getWrittenVersion(open(link).write(createWrite('key', A, null, true)));
+      expect(await open(file).read('key')).toMatchObject({ version });
+    });
+
+    // Only a privileged process may mount a file, so the list of mounts is given.
+    it.each(['its path', 'a symbolic link'])('that is mounted without its folder is refused by %s', async (way) => {
+      const [file, link] = [join(realpathSync(folder), `mounted by ${way}.sqlite`), newFile()];
+      symlinkSync(file, link);
+      const sqlite = await loadSqlite();
+      const openBesideMount = (path: string) => () => {
+        const mounts = `71 24 8:1 /srv/locks.sqlite ${path.replaceAll(' ', '\\040')} rw,relatime - ext4 /dev/sda1 rw\n`;
+        new SqliteFile(sqlite, way === 'its path' ? file : link, { readMounts: () => mounts }).close();
+      };
+      expect(openBesideMount(file)).toThrow(/is mounted without its folder.*Mount the folder instead/);
+      expect(openBesideMount(realpathSync(folder))).not.toThrow();
+    });
+
+    it('counts as mounted only if the list of Linux can be read, and has it', () => {
+      expect([isMountPoint('/proc'), isMountPoint(folder)]).toEqual([true, false]);
+      expect(isMountPoint('/proc', () => readFileSync(join(folder, 'missing'), 'utf8'))).toBe(false);
+    });
+
     it('that is damaged is a LockBackendError', async () => {
       const file = newFile();
       const store = open(file);
@@ -289,7 +317,7 @@ describeWithSqlite(import.meta.filename, 'SqliteBackend', () => {
       const store = open(path);
       const first = await getWrittenVersion(store.write(createWrite('key', A, null, true)));
       // As if the disk had less space than the store leaves to renewals.
-      Object.assign(store, { file: new SqliteFile(await loadSqlite(), path, Infinity) });
+      Object.assign(store, { file: new SqliteFile(await loadSqlite(), path, { minFreeBytes: Infinity }) });
       await expect(store.write(createWrite('other', A, null, true))).rejects.toMatchObject({
         code: 'LOCK_BACKEND',
         message: expect.stringContaining('the disk is full. New locks are refused until space is freed'),

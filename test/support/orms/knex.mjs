@@ -22,6 +22,7 @@ export async function open(url, { schema }) {
       return runManually(trx, () => body(trx));
     },
     listNonTransactions: () => client.transaction(async (trx) => [client, trx]),
+    tellsEnd: true,
     dropFences: () => client.raw(DROP_FENCES),
     close: () => client.destroy(),
   };

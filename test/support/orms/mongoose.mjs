@@ -4,7 +4,8 @@ import { toInjected } from './instrumentation.mjs';
 
 /** In the mode "storage", the application uses the option `transactionAsyncLocalStorage`. */
 export async function open(url, { mode }) {
-  const mongoose = new Mongoose().set('transactionAsyncLocalStorage', mode === 'storage');
+  const mongoose = new Mongoose();
+  if (mode === 'storage') mongoose.set('transactionAsyncLocalStorage', true);
   const client = toInjected(await mongoose.createConnection(url, { maxPoolSize: POOL_SIZE }).asPromise());
   const schema = new Schema({ _id: Number, balance: Number });
   const wallets = client.model('Wallet', schema, 'wallets');

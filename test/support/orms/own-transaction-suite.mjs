@@ -4,11 +4,15 @@
 //   manualTransaction(body)     the library's other way to a transaction, usually one that is begun and ended by hand
 //   listNonTransactions()       objects of the library that are no open transaction; default: the client
 //   tellsSchema                 whether fence() follows the option schema
+//   tellsEnd                    whether the object of a transaction tells that the transaction has ended
 import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { NoopLockService, TestingBackend } from 'nestjs-locked/testing';
 import { FAILURE, FENCED, isPostgres, PATIENT, UNAWARE } from './helpers.mjs';
 import { createGate, runSuite } from './run-suite.mjs';
+
+const warnings = [];
+process.on('warning', ({ name, message }) => name === 'LockTransactionWarning' && warnings.push(message));
 
 const CASES = {
   async 'a missing table is not created, and the error has its migration'({ a, key, id }) {
@@ -132,6 +136,18 @@ const CASES = {
     await expectMissing(staging, {}, /"staging"\.nestjs_locked_fences for/);
     await expectMissing(staging, { table: 'public.other' }, / public\.other for/);
     await staging.close();
+  },
+
+  // This case is the last one, so that it also sees a false warning of any other.
+  async 'only a lock inside a transaction causes a warning, once for each operation'({ a, key }) {
+    await a.inRequest(() =>
+      a.orm.transaction(async (transaction) => {
+        for (const operation of ['import', 'import', 'pay'])
+          await a.locks.run([key, `${key}:other`], { ...PATIENT, operation }, () => a.fence(transaction));
+      }),
+    );
+    const operations = warnings.splice(0).map((message) => message.split(':')[0]);
+    assert.deepEqual(operations, a.orm.tellsEnd ? ['import', 'pay'] : []);
   },
 };
 

@@ -42,6 +42,7 @@ export async function open(url, { schema }) {
       await client.transaction(async (manager) => manager),
     ],
     tellsSchema: true,
+    tellsEnd: true,
     dropFences: () => client.query(DROP_FENCES),
     close: () => client.destroy(),
   };

@@ -131,7 +131,7 @@ export function testInstalledPackage(
   it('does not start with a backend whose driver is missing', () => {
     installed.write('drivers.cjs', WITHOUT_DRIVERS);
     expect(installed.run('drivers.cjs').trim().split('\n')).toEqual([
-      expect.stringMatching(/^LOCK_CONFIG .* npm install ioredis/),
+      expect.stringMatching(/^LOCK_CONFIG .* npm install ioredis.* the option client/),
       expect.stringMatching(/^LOCK_CONFIG .* npm install mongodb/),
       expect.stringMatching(/^LOCK_CONFIG the ZooKeeper driver is not installed.*nestjs-locked-build-zookeeper/),
       expect.stringMatching(/^LOCK_CONFIG .* install and build the package better-sqlite3/),

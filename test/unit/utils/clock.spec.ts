@@ -4,6 +4,7 @@ import { type Clock } from '../../../lib/utils/clock.js';
 import { MemoryBackend } from '../../../lib/entries/memory.js';
 import { LockManager } from '../../../lib/core/index.js';
 import { systemClock } from '../../../lib/utils/clock.js';
+import { ResponseTimeouts } from '../../../lib/utils/response-timeouts.js';
 import { TimerHeap } from '../../../lib/utils/timer-heap.js';
 import { TestCluster } from '../../support/backends/test-cluster.js';
 import { flushPromises, type VirtualClock } from '../../support/time/virtual-clock.js';
@@ -49,6 +50,63 @@ it('a lock is renewed in the time of fake timers', async () => {
   expect(await locks.tryAcquire('a')).toBeNull();
   await lock.release();
   await locks.close();
+});
+
+describe.each([
+  ['TimerHeap', () => new TimerHeap(systemClock)],
+  ['ResponseTimeouts', () => new ResponseTimeouts()],
+])('a %s that several tests share', (_, create) => {
+  const useFakeTimers = (): void => void jest.useFakeTimers();
+  const useRealTimers = (): void => void jest.useRealTimers();
+
+  /** Leaves the system timer set, as each quick call does. */
+  function useBriefly(): TimerHeap | ResponseTimeouts {
+    const timers = create();
+    timers.cancel(timers.start(1, false, () => undefined));
+    return timers;
+  }
+
+  it.each([
+    ['other fake timers', useFakeTimers, () => (useRealTimers(), useFakeTimers())],
+    ['real timers', useRealTimers, useFakeTimers],
+    ['clearAllTimers()', useFakeTimers, () => jest.clearAllTimers()],
+  ])('follows the fake timers of a test after %s', (__, beginFirstTest, beginSecondTest) => {
+    beginFirstTest();
+    const timers = useBriefly();
+    beginSecondTest();
+    const callback = jest.fn();
+    timers.start(3_600_000, false, callback);
+    jest.advanceTimersByTime(3_599_999);
+    expect(callback).not.toHaveBeenCalled();
+    jest.advanceTimersByTime(1);
+    expect(callback).toHaveBeenCalledTimes(1);
+  });
+
+  it('follows the real timers of a test after fake ones', async () => {
+    useFakeTimers();
+    const timers = useBriefly();
+    useRealTimers();
+    await new Promise<void>((resolve) => timers.start(5, true, resolve));
+  });
+
+  it('keeps a real timer while a test fakes the timers for a moment', async () => {
+    const timers = create();
+    const fired = new Promise<void>((resolve) => timers.start(5, true, resolve));
+    jest.useFakeTimers({ doNotFake: ['performance'] });
+    timers.cancel(timers.start(3_600_000, false, () => undefined));
+    useRealTimers();
+    await fired;
+  });
+});
+
+it('a real timer can be canceled while a test fakes the timers', async () => {
+  const callback = jest.fn();
+  const timer = systemClock.setTimeout(callback, 1);
+  const fake = jest.spyOn(globalThis, 'clearTimeout').mockImplementation(() => undefined);
+  timer.cancel();
+  fake.mockRestore();
+  await new Promise((resolve) => setTimeout(resolve, 5));
+  expect(callback).not.toHaveBeenCalled();
 });
 
 describe('the timers of a manager', () => {

@@ -1,6 +1,7 @@
 import { isLockError } from '../../../errors/is-lock-error.js';
 import { LockBackendError } from '../../../errors/lock-backend.error.js';
 import { LockConfigError } from '../../../errors/lock-config.error.js';
+import { getErrorDetails } from '../../../utils/get-error-details.js';
 
 /** Pairs of an error pattern and the advice to show for it. The first matching pattern is used. */
 type ErrorRules = readonly (readonly [RegExp, string])[];
@@ -19,20 +20,6 @@ export interface NonRetryableErrors {
 /** Matches the errors of a failed TLS setup. */
 export const TLS_ERROR_PATTERN =
   /^\w*(CERT|SELF_SIGNED|UNABLE_TO_|ERR_TLS|ERR_SSL|ERR_OSSL|EPROTO|NO_SSL)|not support SSL|no encryption/;
-
-/**
- * Returns the fields that identify an error of Node or of a server. `code` and `syscall` may be empty. If a host has
- * several addresses, Node reports an AggregateError, and this function returns the fields of the first error in it.
- */
-export function getErrorDetails(error: unknown): {
-  readonly message: string;
-  readonly code: string;
-  readonly syscall: string;
-} {
-  // Do not check `instanceof Error`, because it is false for Node's own errors under Jest.
-  const { message = String(error), code = '', syscall = '', errors = [] } = (error ?? {}) as Record<string, never>;
-  return message === '' && errors[0] !== undefined ? getErrorDetails(errors[0]) : { message, code, syscall };
-}
 
 /**
  * Converts an error of a database client. A permanent error becomes a LockConfigError or a LockBackendError. Any other

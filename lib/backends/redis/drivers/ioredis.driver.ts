@@ -111,7 +111,8 @@ async function importIoredis(): Promise<typeof Redis> {
     return (exported.Redis ?? exported.default) as typeof Redis;
   } catch (cause) {
     const { message } = cause as Error;
-    throw new LockConfigError(`ioredis cannot be loaded. Run npm install ioredis. (${message})`, undefined, { cause });
+    const remedy = 'Run npm install ioredis, or set the option client to a client of the package redis.';
+    throw new LockConfigError(`ioredis cannot be loaded. ${remedy} (${message})`, undefined, { cause });
   }
 }
 

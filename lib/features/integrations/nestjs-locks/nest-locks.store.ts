@@ -39,7 +39,7 @@ export class NestLocksStore {
     if (backend.updateReservation === undefined) {
       throw new LockConfigError(
         `NestLocksStore needs reservations, which the backend ${backend.name} does not support. ` +
-          'Use Redis, PostgreSQL, MySQL, SQLite or etcd.',
+          'Use Redis, PostgreSQL, MySQL, MongoDB, SQLite or etcd.',
       );
     }
     this.locks = new LockManager({ backend });

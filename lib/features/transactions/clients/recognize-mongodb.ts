@@ -22,7 +22,7 @@ export interface Session {
 export interface Database {
   readonly databaseName: string;
   collection(name: string): {
-    findOneAndUpdate(filter: Document, update: Document, options: Document): Promise<Document | null>;
+    findOneAndUpdate(filter: Document, update: Document, options: Document): Promise<{ value: Document | null }>;
   };
   listCollections(filter: Document, options: Document): { toArray(): Promise<unknown[]> };
 }

@@ -10,13 +10,17 @@ interface TypeOrmDataSource {
   readonly options?: { readonly type?: unknown; readonly schema?: unknown };
 }
 
+interface TypeOrmQueryRunner {
+  readonly isTransactionActive?: boolean;
+  readonly isReleased?: boolean;
+}
+
 /** An `EntityManager`, a `QueryRunner` or a `DataSource`. */
-interface TypeOrm extends TypeOrmDataSource {
+interface TypeOrm extends TypeOrmDataSource, TypeOrmQueryRunner {
   readonly dataSource?: TypeOrmDataSource;
   /** The name of `dataSource` before TypeORM 1. */
   readonly connection?: TypeOrmDataSource;
-  readonly queryRunner?: { readonly isTransactionActive: boolean };
-  readonly isTransactionActive?: boolean;
+  readonly queryRunner?: TypeOrmQueryRunner;
   query(sql: string, values: string[]): Promise<unknown>;
 }
 
@@ -28,12 +32,18 @@ export function recognizeTypeOrm(candidate: object): SqlClient | undefined {
   return {
     expected: 'the EntityManager that transaction() passes to its callback, or a QueryRunner after startTransaction()',
     isInTransaction: () => (candidate.queryRunner ?? candidate).isTransactionActive === true,
+    isStillOpen() {
+      // If the connection is broken, the rollback fails, and the transaction stays marked as active.
+      const { isTransactionActive, isReleased } = candidate.queryRunner ?? candidate;
+      return isTransactionActive === true && isReleased !== true;
+    },
     dialect: findDialect(type),
     schema,
     query: (sql, values) => candidate.query(sql, values),
   };
 }
 
+/** The client of Prisma 6 or 7, or one of its transactions. */
 interface Prisma {
   readonly [Symbol.toStringTag]?: unknown;
   $queryRawUnsafe(sql: string, ...values: string[]): PromiseLike<unknown>;
@@ -48,6 +58,41 @@ export function recognizePrisma(candidate: object): SqlClient | undefined {
     isInTransaction: () => !hasMethod(candidate, '$connect'),
     dialect: undefined,
     query: async (sql, values) => candidate.$queryRawUnsafe(sql, ...values),
+  };
+}
+
+/** The client of `@prisma/orm-postgres`, or one of its transactions. */
+interface Prisma8 {
+  /** Only a transaction has this member. */
+  readonly invalidated?: unknown;
+  /** Only the client for PostgreSQL has this member. */
+  readonly nativeEnums?: unknown;
+  readonly raw?: {
+    sql(strings: TemplateStringsArray, ...values: string[]): { returnsRow(codecs: object): { build(): unknown } };
+  };
+  query(plan: unknown): PromiseLike<unknown>;
+}
+
+/** The codecs of the columns that each statement for PostgreSQL returns. */
+const PRISMA_8_CODECS = { lock_key: 'pg/text@1', digits: 'pg/text@1' };
+
+/** @internal */
+export function recognizePrisma8(candidate: object): SqlClient | undefined {
+  if (!hasMethods<Prisma8>(candidate, 'query')) return undefined;
+  const { nativeEnums, raw } = candidate;
+  if (!isObject(nativeEnums) || typeof raw?.sql !== 'function') return undefined;
+  const isOpen = (): boolean => candidate.invalidated === false;
+  return {
+    expected: 'the object that transaction() passes to its callback',
+    isInTransaction: isOpen,
+    isStillOpen: isOpen,
+    dialect: 'postgres',
+    async query(sql, values) {
+      // Prisma binds values only in a tagged template. A statement uses each parameter once, and in their order.
+      const strings = sql.split(/\$\d+/);
+      const statement = raw.sql(Object.assign(strings, { raw: strings }), ...values);
+      return candidate.query(statement.returnsRow(PRISMA_8_CODECS).build());
+    },
   };
 }
 
@@ -134,9 +179,11 @@ interface Knex {
 /** @internal */
 export function recognizeKnex(candidate: object): SqlClient | undefined {
   if (!hasMethods<Knex>(candidate, 'raw') || typeof candidate.client?.dialect !== 'string') return undefined;
+  const isOpen = (): boolean => candidate.isTransaction === true && !candidate.isCompleted?.();
   return {
     expected: 'the object that transaction() passes to its callback, or resolves to',
-    isInTransaction: () => candidate.isTransaction === true && !candidate.isCompleted?.(),
+    isInTransaction: isOpen,
+    isStillOpen: isOpen,
     dialect: findDialect(candidate.client.dialect),
     query: async (sql, values) => candidate.raw(replaceNumberedParameters(sql), values),
   };

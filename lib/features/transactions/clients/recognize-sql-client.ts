@@ -7,6 +7,7 @@ import {
   recognizeKysely,
   recognizeMikroOrm,
   recognizePrisma,
+  recognizePrisma8,
   recognizeTypeOrm,
 } from './recognize-orms.js';
 import type { SqlClient } from './sql-client.interface.js';
@@ -14,6 +15,7 @@ import type { SqlClient } from './sql-client.interface.js';
 const RECOGNIZERS = [
   recognizeTypeOrm,
   recognizePrisma,
+  recognizePrisma8,
   recognizeDrizzle,
   recognizeKysely,
   recognizeKnex,

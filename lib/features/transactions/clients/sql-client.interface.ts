@@ -10,6 +10,8 @@ export interface SqlClient {
   readonly expected: string;
   /** Whether the object is an open transaction, as far as that is known before the write to this table of tokens. */
   isInTransaction(table: string): boolean | Promise<boolean>;
+  /** For an object that knows when its transaction has ended: whether that transaction is still open. */
+  readonly isStillOpen?: () => boolean;
   /** For a driver that tells it only with a result: whether the write of this result ran outside a transaction. */
   wasAutocommitted?(result: unknown): boolean;
   /** The kind of database, or undefined if the object does not tell it. */

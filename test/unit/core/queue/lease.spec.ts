@@ -77,6 +77,24 @@ describe('a held lock', () => {
     expect(await lock.release()).toBe(false);
   });
 
+  it('has expired for assertHeld() after a stall longer than the lease, before any timer fires', async () => {
+    const world = new TestCluster();
+    const lock = await world.process({ leaseMs: LEASE }).locks.acquire('a');
+    world.clock.stall(2 * LEASE);
+    await expect(async () => lock.assertHeld()).rejects.toMatchObject({ reason: 'lease-expired' });
+  });
+
+  it.each([[['a']], [['a', 'b']]])(
+    'of %j has also expired for it if the wall clock is a little ahead',
+    async (keys) => {
+      const world = new TestCluster();
+      const lock = await world.process({ leaseMs: LEASE }).locks.acquire(keys);
+      world.clock.stall(LEASE - MARGIN - 1);
+      world.clock.suspend(1);
+      await expect(async () => lock.assertHeld()).rejects.toMatchObject({ reason: 'lease-expired' });
+    },
+  );
+
   it('in memory outlasts a busy event loop, because it has no lease', async () => {
     const { clock } = new TestCluster();
     const locks = new LockManager({ backend: new MemoryBackend({ clock }), leaseMs: 100 }, { clock });
