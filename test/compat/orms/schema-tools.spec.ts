@@ -5,6 +5,7 @@ import { promisify } from 'node:util';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { postgresTableSql } from 'nestjs-locked/postgres';
 import { fenceTableSql } from 'nestjs-locked/transactions';
+import { requireNodeWithSqlite } from '../../../tools/requirements.mjs';
 import { COMMAND_TIMEOUT_MS } from '../../support/processes/command-timeout.js';
 import { Installation } from '../../support/processes/installation.js';
 import { readPackageJson, ROOT } from '../../support/repository/source.js';
@@ -16,6 +17,7 @@ const TOOLS = {
   '@mikro-orm/core': '6.6.16',
   '@mikro-orm/postgresql': '6.6.16',
   '@prisma/adapter-pg': '6.19.3',
+  '@prisma/orm-postgres': '8.0.1',
   'drizzle-kit': '0.31.11',
   'drizzle-orm': devDependencies['drizzle-orm']!,
   pg: devDependencies['pg']!,
@@ -123,6 +125,49 @@ describe('prisma db push', () => {
 
   it('drops the tables without them', async () => {
     expect(await push('')).toEqual([SEQUENCE]);
+  });
+});
+
+describe('db update of Prisma 8', () => {
+  /** Returns the operations that the command would apply. Its control client plans them without the command line. */
+  async function plan(schema: string): Promise<string[]> {
+    tools.write(
+      'prisma-8.mjs',
+      `import { defineContract, postgres15, postgresDriver } from '@prisma/orm-postgres/contract-builder';
+      import { createPostgresControlClient } from '@prisma/orm-postgres/control';
+      import { PostgresContractSerializer } from '@prisma/orm-target-postgres/target/runtime';
+      const contract = defineContract({ requiredCapabilities: [...postgres15, ...postgresDriver] }, ({ field, model, type }) => ({
+        models: { Wallet: model('Wallet', { fields: { id: field.column(type.Int()).id() } }).sql({ table: 'wallet' }) },
+      }));
+      const client = createPostgresControlClient({ connection: process.argv[2] });
+      const result = await client.dbUpdate({
+        contract: { formatVersion: 1, ...new PostgresContractSerializer().serializeContract(contract) },
+        mode: 'plan',
+        migrationsDir: 'migrations',
+        invocation: { cwd: process.cwd(), dbGiven: true, flags: [] },
+        acceptDataLoss: true,
+        answerQuestions: async () => [],
+      });
+      await client.close();
+      console.log(JSON.stringify(result.value.plan.operations.map(({ id }) => id)));`,
+    );
+    const tables = [
+      postgresTableSql(`${schema}.nestjs_locked`),
+      fenceTableSql('postgres', `${schema}.nestjs_locked_fences`),
+    ];
+    const url = await createPostgresWallets(postgres, ['CREATE SCHEMA locks', ...tables]);
+    const options = { cwd: tools.folder, timeout: COMMAND_TIMEOUT_MS };
+    // Prisma 8 needs Node.js 22.
+    const { stdout } = await promisify(execFile)(requireNodeWithSqlite(), ['prisma-8.mjs', url], options);
+    return JSON.parse(stdout) as string[];
+  }
+
+  it('keeps the tables in a schema that its contract does not have', async () => {
+    expect(await plan('locks')).toEqual(['table.wallet']);
+  });
+
+  it('drops them from the schema public', async () => {
+    expect(await plan('public')).toEqual(['dropTable.nestjs_locked', 'dropTable.nestjs_locked_fences', 'table.wallet']);
   });
 });
 
