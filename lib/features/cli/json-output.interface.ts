@@ -1,7 +1,6 @@
 /*
  * The documents that the commands print with `--json`. Scripts rely on them, so only a major version may rename or
- * remove a field, and docs/dashboard.md lists them all. Build them field by field, so that a change of the
- * dashboard's views cannot reach them.
+ * remove a field. Build them field by field, so that a change of the dashboard's views cannot reach them.
  *
  * A time is an ISO 8601 string in UTC, and the name of a duration ends with `Ms`. A field without a value is null.
  */
