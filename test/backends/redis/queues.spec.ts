@@ -42,6 +42,13 @@ describe('a thin lock on Redis', () => {
     });
   }
 
+  it('is not deleted with the short lease of a claim that waits for it', async (redis) => {
+    const backend = redis.backend();
+    await sequenceOf(claim(backend, 'holder', { leaseMs: 600_000 }));
+    await claim(backend, 'waiter', { leaseMs: 60_000 }).attempt({ enqueue: true });
+    expect(await redis.admin.pttl(QUEUE)).toBeGreaterThan(300_000);
+  });
+
   it('is renewed for exactly the time that is asked for, and withdrawn once', async (redis) => {
     const backend = redis.backend();
     const first = claim(backend, 'one');
@@ -190,6 +197,23 @@ describe('the queue of a key on Redis', () => {
     await writer.withdraw();
     expect((await computedSeconds()) - before).toBeLessThan(1);
     expect((await backend.inspect('a')).filter(({ held }) => held)).toHaveLength(2_000);
+  });
+
+  it('admits no reader beside a writer that has replaced the last reader in the same batch', async (redis) => {
+    const backend = redis.backend();
+    // Until the backend has subscribed to its channel, it does not send the calls of a turn in their order.
+    await backend.verify();
+    const reader = claim(backend, 'reader', { maxHolders: Infinity });
+    await sequenceOf(reader);
+    const [, , , writer, nextReader] = await Promise.all([
+      // This call may be sent alone. The others share the next command, in which the first one counts the holders.
+      claim(backend, 'other', { key: 'other' }).attempt({ enqueue: true }),
+      claim(backend, 'refused').attempt({ enqueue: false }),
+      reader.withdraw(),
+      claim(backend, 'writer').attempt({ enqueue: true }),
+      claim(backend, 'next-reader', { maxHolders: Infinity }).attempt({ enqueue: true }),
+    ]);
+    expect([writer.held, nextReader.held]).toEqual([true, false]);
   });
 });
 

@@ -107,6 +107,14 @@ describe('a run under a reservation on Redis', () => {
     expect((await backend.inspect('a')).filter(({ held }) => held).map(({ id }) => id)).toEqual(ids.slice(0, 3));
   });
 
+  it('keeps the queue for its whole lease, even if the reservation ends sooner', async (redis) => {
+    const backend = redis.backend();
+    const { entry } = await reserve(backend, { ttlMs: LEASE_MS });
+    const run = claim(backend, 'run', { reservationSequence: entry?.sequence, leaseMs: 10 * LEASE_MS });
+    expect(await run.attempt({ enqueue: false })).toMatchObject({ held: true });
+    expect(await redis.admin.pttl(QUEUE)).toBeGreaterThan(5 * LEASE_MS);
+  });
+
   it('leaves the key to the reservation, and makes the first waiter ask when that expires', async (redis) => {
     const backend = redis.backend();
     const reserved = await reserve(backend);

@@ -9,7 +9,7 @@ import { CasBackend } from '../../../lib/entries/backend.js';
 import { describeStoreConformance } from '../../../lib/entries/conformance.js';
 import { type MysqlBackendOptions, type MysqlConnectionOptions, mysqlTableSql } from '../../../lib/entries/mysql.js';
 import { NotSentError } from '../../../lib/errors/not-sent.error.js';
-import { append, edit } from '../../../lib/testing/conformance/store/edits.cases.js';
+import { append, edit, replace } from '../../../lib/testing/conformance/store/edits.cases.js';
 import { createWrite, getVersion, writeAll } from '../../../lib/testing/conformance/store/store-calls.js';
 import {
   A,
@@ -281,6 +281,17 @@ describe.each([
         expect(version).toBeGreaterThan(highest!);
         highest = version;
       }
+    });
+
+    it('gives a deleted key a higher version in an edit, after the clock of the server was set back', async () => {
+      const table = createTableName();
+      const store = open({ table });
+      await edit(store, append('a'));
+      await admin.query(`UPDATE ${table} SET version = version + 3600000000 WHERE lock_key <> ''`);
+      const { version } = (await store.read('key'))!;
+      await edit(store, replace('\na,'));
+      await edit(store, append('b'));
+      expect((await store.read('key'))!.version).toBeGreaterThan(version);
     });
 
     it('has versions that rise in the order of the writes, while rows of deleted keys are removed', async () => {

@@ -76,6 +76,14 @@ describe('the operations of one process on a key', () => {
     await joinTogether(['first', 'second', 'third']);
     expect(gate.count('write')).toBe(0);
   });
+
+  it('give a reader a later sequence than a writer that joins at the same time', async () => {
+    const { claim } = new GatedWorld().process();
+    // The first claim is written alone, and the others wait for that write.
+    const claims = [claim('first'), claim('writer'), claim('reader', shared)];
+    const [, writer, reader] = await Promise.all(claims.map((each) => each.attempt(enqueue)));
+    expect(reader!.sequence).toBeGreaterThan(writer!.sequence!);
+  });
 });
 
 describe('a claim that joins by an edit', () => {

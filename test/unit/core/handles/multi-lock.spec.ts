@@ -100,6 +100,22 @@ describe('a lock of several keys', () => {
     await world.clock.advance(100);
     expect([await world.queueLength('a'), await world.queueLength('b')]).toEqual([0, 0]);
   });
+
+  it('is not held after the lease of its last key, even before a timer has run', async () => {
+    const world = new TestCluster();
+    const [{ locks, network }, other] = [world.process({ leaseMs: 9_000 }), world.process().locks];
+    const blocker = await other.acquire('b');
+    const call = locks.acquire(['a', 'b']);
+    await world.clock.advance(900);
+    await blocker.release();
+    const lock = await call;
+    // Only the first renewal succeeds, which is that of the key a.
+    network.fault = (request) => (request === 'renew' && network.count('renew') > 1 ? 'not sent' : 'none');
+    await world.clock.advance(3_500);
+    world.clock.stall(5_600);
+    expect(lock.held).toBe(false);
+    expect([await other.tryAcquire('a'), (await other.tryAcquire('b'))?.held]).toEqual([null, true]);
+  });
 });
 
 describe('a caller of several keys that waits for the rest of them', () => {

@@ -108,6 +108,15 @@ describe('a call chain that holds a key', () => {
     });
   });
 
+  it.each([['exclusive' as const], [{ limit: 2 }]])(
+    'cannot narrow a semaphore of three to %j with a nested call',
+    async (mode) => {
+      const { locks } = new TestCluster().process();
+      const call = locks.run('a', { mode: { limit: 3 } }, () => locks.run('a', { mode, reentrant: true }, () => 'ran'));
+      await expect(call).rejects.toBeInstanceOf(LockReentrancyError);
+    },
+  );
+
   it('no longer holds a lock after its release, nor after the end of run in a call that is not awaited', async () => {
     const world = new TestCluster();
     const { locks } = world.process();
@@ -165,6 +174,38 @@ describe('a reentrant lock', () => {
     await world.clock.advance(1);
     expect(await inner).toBe(true);
     expect(next.map(({ state }) => state)).toContain('fulfilled');
+  });
+
+  it('keeps the key locked until the last of two inner calls ends', async () => {
+    const world = new TestCluster();
+    const [one, two] = [world.process().locks, world.process().locks];
+    const inner: Promise<boolean>[] = [];
+    await one.run('a', async () => {
+      const work = (lock: Lock): Promise<boolean> => world.after(100).then(() => lock.held);
+      inner.push(one.run('a', { reentrant: true }, work), one.run('a', { reentrant: true }, work));
+      await flushPromises();
+    });
+    const next = trackPromise(two.acquire('a'));
+    await world.clock.advance(199);
+    expect(next.state).toBe('pending');
+    await world.clock.advance(1);
+    expect([await Promise.all(inner), next.state]).toEqual([[true, true], 'fulfilled']);
+  });
+
+  it.each(['waitMs', 'signal'])('does not keep the key for an inner call that its %s has ended', async (limit) => {
+    const world = new TestCluster();
+    const [one, two] = [world.process().locks, world.process().locks];
+    const abort = new AbortController();
+    const options = limit === 'signal' ? { signal: abort.signal } : { waitMs: 10 };
+    const call = one.run('a', () =>
+      Promise.allSettled([
+        one.run('a', { reentrant: true }, () => world.after(50).then(() => abort.abort())),
+        one.run('a', { reentrant: true, ...options }, () => 'ran'),
+      ]),
+    );
+    await world.clock.advance(100);
+    expect(await call).toMatchObject([{ status: 'fulfilled' }, { status: 'rejected' }]);
+    expect(await two.tryAcquire('a')).not.toBeNull();
   });
 
   it('is lost with the outer lock, even after the outer call has ended', async () => {

@@ -71,7 +71,7 @@ describe('a shutdown', () => {
   });
 });
 
-/** As on Redis (redis/claim.ts:6): a waiting claim asks once in 1.1 leases, and stays in the queue for 1.6. */
+/** As on Redis: a waiting claim asks once in 1.1 leases, and stays in the queue for 1.6. */
 function askSeldom(network: FaultyNetwork): void {
   const claim = network.claim.bind(network);
   const asOnRedis = (status: ClaimStatus): ClaimStatus =>

@@ -108,6 +108,23 @@ describe('reserve with several keys', () => {
       expect(await getOwners(one.locks)).toMatch(/^(\w+) \1 \1$/);
     }
   });
+
+  it('does not undo a reservation that another call of the owner has confirmed after a lost response', async () => {
+    const world = new TestCluster();
+    const [{ locks, link }, other] = [startProcess(world), world.process().locks];
+    link.before = async (request) => {
+      if (request.type !== 'reserve') return;
+      link.before = () => undefined;
+      await world.memory.updateReservation(request);
+      expect(await other.reserve('seat:1', ANN)).toMatchObject({ reserved: true });
+      await other.reserve('seat:2', BEN);
+      throw new Error('connection reset');
+    };
+    const cart = trackPromise(locks.reserve(['seat:1', 'seat:2'], ANN));
+    await world.clock.advance(2_000);
+    expect(cart.value).toMatchObject({ reserved: false, key: 'seat:2' });
+    expect(await other.reserve('seat:1', BEN)).toMatchObject({ reserved: false });
+  });
 });
 
 describe('a list of reservations', () => {
