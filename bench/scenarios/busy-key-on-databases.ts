@@ -33,7 +33,7 @@ export const busyKeyOnDatabases = [
     { name: 'many-replicas', title: 'A busy key with many replicas' },
     ['Redis', 'PostgreSQL', 'MariaDB', 'MongoDB'],
     [8, 32, 128].map((replicas) => ({ replicas, callers: 1, inBursts: false })),
-    'The contenders are those of the previous section.',
+    'The contenders are those of the previous table.',
     // In several processes, so many replicas would take the cores away from the server.
     1,
   ),

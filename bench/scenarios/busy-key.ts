@@ -33,7 +33,8 @@ export const busyKey: Scenario = {
     return {
       text:
         `${PROCESSES} processes with ${CALLERS} callers each want one key again and again, and hold it for 1 ms. ` +
-        'The others ask every 5 ms whether it is free. Fairness is the index of Jain: 1 if all callers got the lock ' +
+        'The others ask every 5 ms whether it is free. A section, short for critical section, is one call that has ' +
+        "got the key and held it. Fairness is Jain's index: 1 if all callers got the lock " +
         `equally often. Rounds: ${settings.rounds}.`,
       chart: {
         title: 'Longest wait of a caller, ms',
