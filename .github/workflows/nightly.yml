@@ -36,7 +36,7 @@ jobs:
     timeout-minutes: 30
     # The same system as in ci.yml.
     container:
-      image: node:20-bookworm
+      image: node:24-bookworm
       options: --init --shm-size=1g
     steps:
       # The upgrade test builds an older commit.
@@ -50,5 +50,5 @@ jobs:
           path: |
             ~/.npm
             ~/.cache/nestjs-locked
-          key: gate-20-${{ hashFiles('package-lock.json', 'tools/requirements.mjs') }}
+          key: gate-24-${{ hashFiles('package-lock.json', 'tools/requirements.mjs') }}
       - run: ${{ matrix.command }}
