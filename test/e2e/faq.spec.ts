@@ -1,18 +1,22 @@
 // The answers of docs/faq.md about leaders and jobs. Those about overrides are in locked.spec.ts and
 // startup-check.spec.ts.
-import { beforeEach, expect, it } from '@jest/globals';
+import { beforeEach, expect, it, jest } from '@jest/globals';
 import { Injectable } from '@nestjs/common';
 import { Cron, ScheduleModule } from '@nestjs/schedule';
 import { LeaderElection, type Lock, LockModule, LockService, OnOneInstance, WithoutOverlapping } from 'nestjs-locked';
 import { TestingBackend } from 'nestjs-locked/testing';
 import { advanceSeconds, freezeTime, LogCollector, startApp } from '../support/applications/apps.js';
 
-beforeEach(() => freezeTime());
+beforeEach(() => {
+  freezeTime();
+  jest.setSystemTime(Date.parse('2027-03-01T00:00:05Z'));
+});
 
-it('a leader steps down with lock.release(), and competes again', async () => {
+it('a leader steps down with lock.release(), keeps its key until its hooks have returned, and competes again', async () => {
   const [backend, log] = [new TestingBackend(), new LogCollector()];
   const events: string[] = [];
   let term: Lock | undefined;
+  let isRunning = true;
   for (const name of ['one', 'two']) {
     @Injectable()
     @LeaderElection('poller')
@@ -22,7 +26,8 @@ it('a leader steps down with lock.release(), and competes again', async () => {
         events.push(`${name} leads`);
       }
 
-      onLeadershipLost(): void {
+      async onLeadershipLost(): Promise<void> {
+        if (isRunning) await new Promise((resolve) => setTimeout(resolve, 2_000));
         events.push(`${name} stops`);
       }
     }
@@ -30,9 +35,10 @@ it('a leader steps down with lock.release(), and competes again', async () => {
   }
   for (let round = 0; round < 2; round += 1) {
     await advanceSeconds(5);
-    await term!.release();
+    void term!.release();
   }
   await advanceSeconds(5);
+  isRunning = false;
   expect([events, log.errors]).toEqual([['one leads', 'one stops', 'two leads', 'two stops', 'one leads'], []]);
 });
 

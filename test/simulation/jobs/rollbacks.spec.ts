@@ -45,5 +45,6 @@ it('the repair of a record repeats no tick that a replica with a faster clock ha
   await restoreRecord();
   await advance(MINUTE_MS);
   const ticks = cluster.runs.map(({ plannedAt }) => plannedAt);
+  expect(ticks.length).toBeGreaterThan(60);
   expect(ticks).toEqual([...new Set(ticks)]);
 });

@@ -70,7 +70,7 @@ it('a call takes one place of a semaphore, even if its list repeats the key', as
   expect([(await locks.tryAcquire('a', options))?.held, await locks.tryAcquire('a', options)]).toEqual([true, null]);
 });
 
-it('one signal cancels all waiting calls that have it, and no holder', async () => {
+it('one signal cancels all waiting and later calls that have it, and no holder', async () => {
   const world = new TestCluster();
   const { locks } = world.process();
   const abort = new AbortController();
@@ -80,6 +80,7 @@ it('one signal cancels all waiting calls that have it, and no holder', async () 
   abort.abort('canceled');
   await world.clock.advance(500);
   expect(await calls).toMatchObject([{ value: 'ran' }, { reason: 'canceled' }, { reason: 'canceled' }]);
+  await expect(locks.run('free', { signal: abort.signal }, work)).rejects.toBe('canceled');
 });
 
 it.each([
