@@ -128,7 +128,10 @@ describe.each(APPLICATIONS)('the published package in an application with $name'
         };
         const test = (name: string, config: object): string =>
           installed.run(...JEST, JSON.stringify({ ...own, ...config }), '-t', name);
-        expect(test('finds two copies', {})).toBeDefined();
+        // From Node.js 24.9, Jest can require an ES module, but not one that the test is still importing.
+        const canRequireEsm = process.versions.node.localeCompare('24.9', 'en', { numeric: true }) >= 0;
+        if (canRequireEsm) expect(() => test('starts', {})).toThrow('Cannot require() ES Module');
+        else expect(test('finds two copies', {})).toBeDefined();
         expect(test('starts', JSON.parse(setting) as object)).toBeDefined();
       });
     }

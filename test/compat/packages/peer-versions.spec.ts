@@ -62,6 +62,13 @@ describe.each(PEER_APPLICATIONS)('an application with Nest $nest', ({ nest, depe
     return JSON.parse(execFileSync(node, [...preload, 'peers.mjs', scenario, argument], options));
   }
 
+  /** Version 4.0 of `@nestjs/schedule` calls `util.isString`, which Node.js 23 has removed. */
+  function installNodeForSchedule(): string {
+    if (!hasMajor('@nestjs/schedule', 4)) return process.execPath;
+    installation.add(`node-20@npm:node-${process.platform}-${process.arch}@20`);
+    return join(installation.folder, 'node_modules/node-20/bin/node');
+  }
+
   beforeAll(() => {
     const ofNest = ['common', 'core', 'platform-express'].map((name) => [`@nestjs/${name}`, nest]);
     installation.install({ ...Object.fromEntries(ofNest), ...dependencies, 'nestjs-locked': `file:${tarball}` });
@@ -117,7 +124,7 @@ describe.each(PEER_APPLICATIONS)('an application with Nest $nest', ({ nest, depe
   });
 
   it(`runs each tick once and knows its time in Berlin, with @nestjs/schedule ${dependencies['@nestjs/schedule']}`, () => {
-    expect(run('jobs', redis.url)).toEqual({
+    expect(run('jobs', redis.url, installNodeForSchedule())).toEqual({
       set: ['2030-01-15T01:30:00.000Z'],
       local: ['2030-01-15T06:00:00.000Z', 'no tick'],
       offset: ['2030-01-15T05:30:00.000Z', 'no tick'],
