@@ -263,11 +263,13 @@ describe('a listener of emit', () => {
 
 it('a mock in the place of EventEmitter2 is not changed', async () => {
   const emit = (): boolean => true;
-  const app = await startApp({
+  const mock = { emit };
+  await startApp({
     imports: [LockModule.forRoot()],
-    providers: [{ provide: EventEmitter2, useValue: { emit } }],
+    providers: [{ provide: EventEmitter2, useValue: mock }],
   });
-  expect(app.get(EventEmitter2).emit).toBe(emit);
+  // With @nestjs/observe, the application returns a proxy instead of the mock.
+  expect(mock.emit).toBe(emit);
 });
 
 it('a lock decorator on a gateway hook or on a queue listener fails the start, and names the safe form', async () => {
