@@ -5,7 +5,7 @@ import type { ModulesContainer } from '@nestjs/core';
 interface MissingProtection {
   readonly packageName: string;
   readonly missingName: string;
-  /** What no longer works, as a noun phrase, such as `'closing the workers before the locks are drained'`. */
+  /** What no longer works, as a noun phrase, such as `'starting event handlers outside the lock'`. */
   readonly protection: string;
 }
 

@@ -34,7 +34,7 @@ export class LossLogger implements LockObserver {
   }
 
   onOverdue(locks: readonly ObservedLock[]): void {
-    for (const [remedy, keys] of groupKeysByRemedy(locks)) logger.warn(formatOverdueWarning(keys, remedy));
+    for (const [remedy, calls] of groupCallsByRemedy(locks)) logger.warn(formatOverdueWarning(calls, remedy));
   }
 
   onStopping(): void {
@@ -62,7 +62,7 @@ export class LossLogger implements LockObserver {
     const abandoned = losses.filter(({ error }) => error.reason === 'closed');
     const [first, ...others] = losses.filter(({ error }) => error.reason !== 'closed');
     if (first !== undefined) logger.warn(formatLossWarning(first, others.length));
-    for (const [remedy, keys] of groupKeysByRemedy(abandoned)) logger.warn(formatShutdownWarning(keys, remedy));
+    for (const [remedy, calls] of groupCallsByRemedy(abandoned)) logger.warn(formatShutdownWarning(calls, remedy));
     if (this.keptKeys.length > 0) logger.warn(formatKeptWarning(this.keptKeys.splice(0)));
   }
 }
@@ -78,48 +78,48 @@ function formatLossWarning({ error: { message }, request: { operation } }: Loss,
 
 function formatKeptWarning(keys: readonly string[]): string {
   return (
-    `These locks are lost, but the server keeps their keys until their code ends or releases them: ${formatKeys(keys)}. ` +
+    `These locks are lost, but the server keeps their keys until their code ends or releases them: ${formatList(keys.map(quote))}. ` +
     'Stop the work when lock.signal aborts, and release a lost lock from acquire(). If the code hangs, use forceRelease.'
   );
 }
 
-function formatOverdueWarning(keys: readonly string[], remedy: string): string {
+function formatOverdueWarning(calls: readonly string[], remedy: string): string {
   return (
-    `drainMs is over, and the shutdown continues while these locks are held: ${formatKeys(keys)}. They are renewed ` +
-    `until their code releases them, or until the application has closed. ${remedy}`
+    `drainMs is over, and the shutdown continues while these calls hold or wait for a lock: ${formatList(calls)}. ` +
+    `Locks work until the application has closed. ${remedy}`
   );
 }
 
-function formatShutdownWarning(keys: readonly string[], remedy: string): string {
+function formatShutdownWarning(calls: readonly string[], remedy: string): string {
   const text =
-    `The application has closed while these locks were held, so they are lost: ${formatKeys(keys)}. ` +
+    `The application has closed while these locks were held, so they are lost: ${formatList(calls)}. ` +
     `On a shared backend, their keys stay locked until their leases end. ${remedy}`;
   return withDocsLink(text, 'closed');
 }
 
 /** Groups the locks that have outlasted a shutdown, so that each warning advises only what helps its own locks. */
-function groupKeysByRemedy(locks: readonly ObservedLock[]): ReadonlyMap<string, readonly string[]> {
+function groupCallsByRemedy(locks: readonly ObservedLock[]): ReadonlyMap<string, readonly string[]> {
   const groups = new Map<string, string[]>();
   for (const { key, request } of locks) {
     const remedy = getShutdownRemedy(request);
-    const keys = groups.get(remedy) ?? [];
-    keys.push(key);
-    groups.set(remedy, keys);
+    const calls = groups.get(remedy) ?? [];
+    calls.push(request.operation === undefined ? quote(key) : `${quote(key)} (${request.operation})`);
+    groups.set(remedy, calls);
   }
   return groups;
 }
 
 function getShutdownRemedy({ hasBody, isLeader }: ObservedLock['request']): string {
   if (isLeader) return 'A leader must stop its work when lock.signal aborts, and has only drainMs for its last step.';
-  if (hasBody) return 'To let a method finish, increase drainMs.';
+  if (hasBody) return 'End long work early when isClosing of LockService is true, or increase drainMs.';
   return (
     'A shutdown does not wait for a lock from acquire() or tryAcquire(). Use run() instead, or finish the work and ' +
-    'release the lock in the shutdown hook beforeApplicationShutdown.'
+    'release the lock in onModuleDestroy, before your clients close.'
   );
 }
 
-function formatKeys(keys: readonly string[]): string {
-  const distinct = [...new Set(keys)];
-  const list = distinct.slice(0, MAX_LOGGED_KEYS).map(quote).join(', ');
+function formatList(items: readonly string[]): string {
+  const distinct = [...new Set(items)];
+  const list = distinct.slice(0, MAX_LOGGED_KEYS).join(', ');
   return distinct.length > MAX_LOGGED_KEYS ? `${list} and ${distinct.length - MAX_LOGGED_KEYS} more` : list;
 }

@@ -147,8 +147,7 @@ describe('code that uses no lock', () => {
     responses.push(await sendMessage(app, 'ping'));
     app.get(EventBus).publish(new Pinged());
     const instances = types.map((type) => ({
-      // The one exception is the hook of the EventBus, which is postponed until after the drain.
-      keys: Reflect.ownKeys(app.get(type)).filter((key) => type !== EventBus || key !== 'onModuleDestroy'),
+      keys: Reflect.ownKeys(app.get(type)),
       hasOriginalPrototype: Object.getPrototypeOf(app.get(type)) === type.prototype,
     }));
     const eventCount = app.get(PingedHandler).count;

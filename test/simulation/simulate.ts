@@ -1,3 +1,4 @@
+import { INTERNALS } from '../../lib/core/api/internals.js';
 import { getRetainedState } from '../support/backends/test-cluster.js';
 import { type Family, type Store } from './families/family.js';
 import { type Entry, filterEvents, History } from './history.js';
@@ -159,9 +160,12 @@ class SimulationRun {
     const successor = this.start(`${name} again`);
     this.call(6, chaosMs);
     await locks.drain();
+    await locks.drain();
+    await locks[INTERNALS].prepareClose();
     // The server and the shutdown hooks of the application take this time.
     await machine.after(family.pace * rng.oneOf(0, 100, 1_000));
-    await this.close(process);
+    this.history.record('closing', { process: name });
+    await locks[INTERNALS].closeNow();
     this.open.delete(`deployment of ${name}`);
     return successor;
   }

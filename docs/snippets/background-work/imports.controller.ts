@@ -1,4 +1,12 @@
-import { Controller, HttpCode, Logger, Param, ParseIntPipe, Post } from '@nestjs/common';
+import {
+  Controller,
+  HttpCode,
+  Logger,
+  Param,
+  ParseIntPipe,
+  Post,
+  ServiceUnavailableException,
+} from '@nestjs/common';
 import { LockService } from 'nestjs-locked';
 import { ImporterService } from './importer.service.js';
 
@@ -14,6 +22,8 @@ export class ImportsController {
   @Post()
   @HttpCode(202)
   start(@Param('account', ParseIntPipe) account: number) {
+    if (this.locks.isClosing) throw new ServiceUnavailableException();
+
     const options = { waitMs: 0, operation: 'ImportsController.start' };
     let started = false;
     return new Promise<void>((resolve, reject) => {

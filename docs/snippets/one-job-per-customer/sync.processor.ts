@@ -16,6 +16,11 @@ export class SyncProcessor extends WorkerHost implements BeforeApplicationShutdo
   }
 
   async process(job: Job<{ customerId: number }>, token?: string) {
+    if (this.locks.isClosing) {
+      await this.worker.pause(true); // Takes no more jobs, and does not wait for the running ones.
+      return this.delay(job, token);
+    }
+
     const { customerId } = job.data;
     const options = { waitMs: 0, operation: 'SyncProcessor.process' };
     let started = false;
@@ -29,15 +34,18 @@ export class SyncProcessor extends WorkerHost implements BeforeApplicationShutdo
       const isOutage = error instanceof LockBackendError;
       if (started || !(isBusy || isOutage)) throw error;
       if (isOutage) this.logger.warn(`Delaying job ${job.id}. ${error.message}`);
-
-      // The delay is random, so that the jobs of a customer do not all return together.
-      const delayMs = 500 + Math.round(Math.random() * 1_000);
-      await job.moveToDelayed(Date.now() + delayMs, token);
-      throw new DelayedError();
+      return this.delay(job, token);
     }
   }
 
   beforeApplicationShutdown() {
     return this.worker.close();
+  }
+
+  private async delay(job: Job, token?: string) {
+    // The delay is random, so that the jobs of a customer do not all return together.
+    const delayMs = 500 + Math.round(Math.random() * 1_000);
+    await job.moveToDelayed(Date.now() + delayMs, token);
+    throw new DelayedError();
   }
 }

@@ -21,8 +21,8 @@ export interface MongoBackendOptions extends ClockDriftOptions {
    */
   readonly url?: string | undefined;
   /**
-   * An existing `MongoClient`. The backend does not reconfigure or close the client. Close it yourself after the
-   * application has closed.
+   * An existing `MongoClient`. The backend does not reconfigure or close the client. Close it yourself in a
+   * shutdown hook, after your last use of a lock.
    */
   readonly client?: MongoClientLike | undefined;
   /** An existing Mongoose connection, which may still be opening. The backend does not reconfigure or close it. */

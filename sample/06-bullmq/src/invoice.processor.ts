@@ -1,7 +1,7 @@
 import { Processor, WorkerHost } from '@nestjs/bullmq';
 import { type BeforeApplicationShutdown, Logger } from '@nestjs/common';
 import { DelayedError, type Job } from 'bullmq';
-import { LockBackendError, LockNotAcquiredError } from 'nestjs-locked';
+import { LockBackendError, LockNotAcquiredError, LockService } from 'nestjs-locked';
 import { InvoicesService } from './invoices.service.js';
 
 export interface InvoiceJob {
@@ -13,11 +13,16 @@ export interface InvoiceJob {
 export class InvoiceProcessor extends WorkerHost implements BeforeApplicationShutdown {
   private readonly logger = new Logger(InvoiceProcessor.name);
 
-  constructor(private readonly invoices: InvoicesService) {
+  constructor(
+    private readonly invoices: InvoicesService,
+    private readonly locks: LockService,
+  ) {
     super();
   }
 
   async process(job: Job<InvoiceJob>, token?: string): Promise<number> {
+    // In a shutdown, the worker finishes the short jobs that it has, and takes no more.
+    if (this.locks.isClosing) await this.worker.pause(true);
     try {
       return await this.invoices.write(job.data.customerId, String(job.id));
     } catch (error) {

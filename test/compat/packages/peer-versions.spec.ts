@@ -89,8 +89,8 @@ describe.each(PEER_APPLICATIONS)('an application with Nest $nest', ({ nest, depe
     });
   });
 
-  it('drains after the hooks of every module, and closes the locks after their last hooks', () => {
-    const seen = { isServingInPause: true, grantsLocksInLastHook: true };
+  it('drains before the hooks of every module, and closes the locks after their last hooks', () => {
+    const seen = { hasCallEndedInFirstHook: true, isServingInPause: true, grantsLocksInLastHook: true };
     expect(run('shutdown')).toEqual({
       root: seen,
       ordinary: seen,
@@ -116,7 +116,7 @@ describe.each(PEER_APPLICATIONS)('an application with Nest $nest', ({ nest, depe
   }
 
   it('keeps its one backend if a lazy module imports LockModule again', () => {
-    expect(run('lazyModule')).toEqual({ created: 1, closed: 1, hasSameService: true, isServingInPause: true });
+    expect(run('lazyModule')).toEqual({ created: 1, closed: 1, hasSameService: true, isClosingInFirstHook: true });
   });
 
   it('keeps two LockModules apart', () => {

@@ -26,13 +26,13 @@ beforeAll(async () => void (redis = await startRedisServer()));
 afterAll(() => redis.stop());
 
 it.each(['REST', 'Apollo on Express', 'Apollo on Fastify', 'Mercurius'])(
-  'a shutdown of %s loses no event, write or response, with and without the module',
+  'a shutdown of %s loses no event or write of a confirmed order, with and without the module',
   (api) => {
     const [control, result] = ['without', 'with'].map((variant) =>
       Object(run('shutdown-traffic.mjs', api, redis.url, variant)),
     );
     const nothingLost = { failed: [], lostEventCount: 0, lostWriteCount: 0 };
-    expect({ control, result }).toMatchObject({ control: { ...nothingLost, confirmedCount: 20 }, result: nothingLost });
-    expect(result.confirmedCount).toBeGreaterThanOrEqual(20);
+    expect(control).toEqual({ ...nothingLost, confirmedCount: 20 });
+    expect(result).toEqual({ ...nothingLost, confirmedCount: 40 });
   },
 );

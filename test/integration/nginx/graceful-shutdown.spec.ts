@@ -1,25 +1,39 @@
-import { readFileSync } from 'node:fs';
+import { rmSync, writeFileSync } from 'node:fs';
 import type { IncomingMessage } from 'node:http';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { Controller, type INestApplication, Module, Param, Post } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
-import { Locked, LockManager, LockModule } from 'nestjs-locked';
+import { Locked, LockManager, LockModule, LockService } from 'nestjs-locked';
 import { RedisBackend } from 'nestjs-locked/redis';
+import { closeConnections } from '../../../docs/snippets/graceful-shutdown/close-connections.middleware.js';
 import { findFreePort } from '../../support/servers/free-port.js';
 import { type NginxServer, startNginx } from '../../support/servers/nginx-server.js';
 import { type RedisServer, startRedisServer } from '../../support/servers/redis-server.js';
 import { until } from '../../support/time/until.js';
 
-/** The settings that the documentation shows, for replicas on these ports. */
-function documentedSettings(ports: readonly number[]): string {
-  const page = readFileSync(join(import.meta.dirname, '../../../docs/going-to-production.md'), 'utf8');
-  const [, settings] = /```nginx\n(.+?)```/s.exec(page)!;
-  return ports.reduce((text, port, n) => text.replace(`shop-${n + 1}:3000`, `127.0.0.1:${port}`), settings!);
+/** Returns settings with which replica `n` gets no new request while nginx has the file `removed-n` in its folder. */
+function createSettings(ports: readonly number[]): string {
+  const [first, second] = ports.map((port) => `server 127.0.0.1:${port} max_fails=0;`);
+  return `
+    upstream both { ${first} ${second} keepalive 32; keepalive_timeout 2s; }
+    upstream first { ${first} }
+    upstream second { ${second} }
+    server {
+      listen 80;
+      root .;
+      proxy_http_version 1.1;
+      proxy_set_header Connection "";
+      location / {
+        if (-f $document_root/removed-0) { proxy_pass http://second; }
+        if (-f $document_root/removed-1) { proxy_pass http://first; }
+        proxy_pass http://both;
+      }
+    }`;
 }
 
-describe('two replicas behind nginx, with the settings of the documentation', () => {
+describe('two replicas behind nginx', () => {
   let redis: RedisServer;
   let nginx: NginxServer;
   let ports: readonly number[];
@@ -45,6 +59,7 @@ describe('two replicas behind nginx, with the settings of the documentation', ()
     class AppModule {}
     const app = await NestFactory.create(AppModule, { logger: false });
     app.getHttpServer().on('request', ({ method }: IncomingMessage) => (receivedRequests += Number(method === 'POST')));
+    app.use(closeConnections(app.get(LockService)));
     await app.listen(port, '127.0.0.1');
     return app;
   }
@@ -53,7 +68,7 @@ describe('two replicas behind nginx, with the settings of the documentation', ()
     redis = await startRedisServer();
     ports = [await findFreePort(), await findFreePort()];
     replicas.push(await start(ports[0]!), await start(ports[1]!));
-    nginx = await startNginx(documentedSettings(ports));
+    nginx = await startNginx(createSettings(ports));
   });
   afterAll(async () => {
     await nginx?.stop();
@@ -61,23 +76,43 @@ describe('two replicas behind nginx, with the settings of the documentation', ()
     await redis?.stop();
   });
 
-  it('complete each POST that they receive while each replica restarts twice', async () => {
+  /** Restarts each replica twice under steady traffic, and returns the statuses of all responses. */
+  async function restartReplicas(isRemovedFirst: boolean): Promise<number[]> {
+    [receivedRequests, bookings] = [0, 0];
     const statuses: number[] = [];
+    const latestRequests: Promise<Response>[] = [];
     const end = new AbortController();
     const clients = Array.from({ length: 30 }, async (_, n) => {
-      while (!end.signal.aborted) statuses.push((await post(`/rooms/${n % 4}`)).status);
+      while (!end.signal.aborted) {
+        latestRequests[n] = post(`/rooms/${n % 4}`);
+        statuses.push((await latestRequests[n]).status);
+      }
     });
     for (const n of [0, 1, 0, 1]) {
       const before = statuses.length;
+      const marker = join(nginx.folder, `removed-${n}`);
       await until('the clients are busy', () => statuses.length > before + 60);
+      if (isRemovedFirst) {
+        writeFileSync(marker, '');
+        await Promise.all(latestRequests);
+      }
       await replicas[n]!.close();
       replicas[n] = await start(ports[n]!);
+      rmSync(marker, { force: true });
     }
     end.abort();
     await Promise.all(clients);
-    // A request that is sent just as its port or its connection closes gets 502 (see "Connection resets" on the page).
-    // Whether that happens depends on how the machine schedules nginx. No replica may have read such a request.
-    const answered = statuses.filter((status) => status !== 502);
+    return statuses;
+  }
+
+  it('fail no POST if each is taken out of the load balancer before its restart', async () => {
+    const statuses = await restartReplicas(true);
+    expect([statuses.filter((status) => status !== 201), bookings]).toEqual([[], statuses.length]);
+  });
+
+  it('complete each POST that they receive if the traffic continues during their restarts', async () => {
+    // A request that is sent just as its port or its connection closes gets 502. No replica may have read it.
+    const answered = (await restartReplicas(false)).filter((status) => status !== 502);
     expect(answered.filter((status) => status !== 201)).toEqual([]);
     expect([receivedRequests, bookings]).toEqual([answered.length, answered.length]);
   });

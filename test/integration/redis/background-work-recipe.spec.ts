@@ -1,6 +1,5 @@
 import { once } from 'node:events';
-import { type IncomingMessage, request, type Server } from 'node:http';
-import { setTimeout as sleep } from 'node:timers/promises';
+import { request } from 'node:http';
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
 import type { INestApplication } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
@@ -30,7 +29,7 @@ describe('docs/recipes/background-work.md with two replicas', () => {
         await work(account);
         steps.push(`imported ${account}`);
       },
-      onApplicationShutdown: () => void steps.push('database closed'),
+      onModuleDestroy: () => void steps.push('database closed'),
     };
     const backend = new RedisBackend({ url: redis.url, onWarning: () => undefined });
     const builder = Test.createTestingModule({
@@ -43,18 +42,12 @@ describe('docs/recipes/background-work.md with two replicas', () => {
     return app;
   }
 
-  /** Resolves when the replica has the headers of a request. The returned function sends the rest. */
-  async function beginRequest(app: INestApplication, account: number): Promise<() => Promise<number | undefined>> {
-    const headers = { 'content-type': 'application/json', expect: '100-continue' };
-    const sent = request(`${await app.getUrl()}/accounts/${account}/import`, { method: 'POST', headers, agent: false });
-    await once(sent, 'continue');
-    return async () => {
-      const response = await new Promise<IncomingMessage>((resolve) => sent.once('response', resolve).end('{}'));
-      return response.resume().statusCode;
-    };
+  async function post(app: INestApplication, account: number): Promise<number | undefined> {
+    const sent = request(`${await app.getUrl()}/accounts/${account}/import`, { method: 'POST', agent: false });
+    const [response] = await once(sent.end(), 'response');
+    return response.resume().statusCode;
   }
 
-  const post = async (app: INestApplication, account: number) => (await beginRequest(app, account))();
   const isFree = async (key: string) => (await staying.get(LockService).inspect(key)).holders.length === 0;
 
   beforeAll(async () => {
@@ -85,20 +78,17 @@ describe('docs/recipes/background-work.md with two replicas', () => {
     expect(await post(staying, 2)).toBe(202);
   });
 
-  it('finishes a running import in a shutdown, and also one that is requested during it', async () => {
-    const [early, late] = [new CriticalSection(), new CriticalSection()];
-    // The last step gives a shutdown that does not wait the time to close the database first.
-    work = (account) => (account === 3 ? early.run() : late.run().then(() => sleep(300)));
+  it('finishes a running import in a shutdown, and refuses one that is requested during it', async () => {
+    const section = new CriticalSection();
+    work = () => section.run();
     expect(await post(leaving, 3)).toBe(202);
-    const finishRequest = await beginRequest(leaving, 4);
     const closed = leaving.close();
-    await until('the replica no longer listens', () => !(leaving.getHttpServer() as Server).listening);
-    expect([await finishRequest(), await post(staying, 3), await post(staying, 4)]).toEqual([202, 423, 423]);
-    early.open();
-    await until('the first import has ended', () => isFree('import:3'));
-    late.open();
+    await until('the shutdown has begun', () => leaving.get(LockService).isClosing);
+    const statuses = [await post(leaving, 4), await post(staying, 3)];
+    section.open();
     await closed;
-    expect(steps).toEqual(['imported 3', 'imported 4', 'database closed']);
-    expect([await isFree('import:4'), log.warnings, log.errors]).toEqual([true, [], []]);
+    expect(statuses).toEqual([503, 423]);
+    expect(steps).toEqual(['imported 3', 'database closed']);
+    expect([await isFree('import:3'), log.warnings, log.errors]).toEqual([true, [], []]);
   });
 });

@@ -113,6 +113,23 @@ describe('the recipe "One BullMQ job at a time for each customer"', () => {
     expect(await countSyncs(SLOW_CUSTOMER)).toBe(3);
   });
 
+  it('begins no job during a shutdown, and still waits for a running one after drainMs', async () => {
+    await start(SyncProcessor, { drainMs: 0 });
+    await add(SLOW_CUSTOMER);
+    await until('a job runs', () => sync.mock.calls.length === 1);
+    await locks.drain();
+    await add(1, 2, 3);
+    await until('a job was taken', async () => (await queue.getJobCountByTypes('delayed', 'completed')) > 0);
+    expect(sync.mock.calls).toEqual([[SLOW_CUSTOMER]]);
+    const closed = apps.pop()!.close();
+    await start(SyncProcessor);
+    expect(await untilFinished(3)).toEqual({ completed: 3, failed: 0 });
+    slowWork.resolve();
+    await closed;
+    expect(await untilFinished(4)).toEqual({ completed: 4, failed: 0 });
+    expect(await Promise.all([SLOW_CUSTOMER, 1, 2, 3].map(countSyncs))).toEqual([1, 1, 1, 1]);
+  });
+
   async function start(processor: Type<WorkerHost>, options: LockModuleOptions = {}): Promise<void> {
     const backend = new RedisBackend({ url: lockServer.url });
     const imports = [

@@ -43,7 +43,7 @@ else if (state !== 'idle') {
 }
 const closedAt = performance.now();
 if (state !== 'unclosed') await manager.close();
-// docs/going-to-production.md promises 3 s after `drainMs`. A busy machine needs more.
+// `close` promises 3 s after `drainMs`. A busy machine needs more.
 if (performance.now() - closedAt > DRAIN_MS + 6_000) throw new Error('closing took too long');
 borrowed?.disconnect();
 // This timer does not keep the process alive. If it runs out, something else does, and the parent gets a list of it.

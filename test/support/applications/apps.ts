@@ -35,8 +35,8 @@ afterEach(async () => {
 });
 
 /**
- * Closes the server of an application with its connections, and then the application. Otherwise the shutdown would wait
- * for more requests, up to a second for the spare connection that `fetch` opens after an abort.
+ * Closes the server of an application with its connections, and then the application. Otherwise the shutdown could wait
+ * for the spare connection that `fetch` opens after an abort.
  */
 export function closeApp(app: INestApplication): Promise<void> {
   const server = app.getHttpServer() as Server;

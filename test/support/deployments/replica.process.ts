@@ -23,8 +23,8 @@ import { Journal } from './journal.js';
 import type { Settings, Task } from './settings.interface.js';
 
 const SHORT_MS = 100;
-/** How long a long body outlasts the signal. The default `drainMs` is over after about 11 s. */
-const LONG_MS = 13_000;
+/** How long a long body outlasts the signal. The default `drainMs` is over after 5 s. */
+const LONG_MS = 8_000;
 
 const { pid } = process;
 const settings: Settings = JSON.parse(process.argv[2]!);

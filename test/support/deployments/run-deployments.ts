@@ -61,6 +61,8 @@ class Fleet {
   private readonly queueEvents: QueueEvents;
   /** The ports of the replicas that get requests, by process ID. */
   private readonly ports = new Map<number, number>();
+  /** The replicas that have got their signal, and have not exited. */
+  private readonly stopping = new Set<number>();
   private readonly failures = new Set<string>();
   private requestCount = 0;
   private hasTraffic = true;
@@ -133,11 +135,12 @@ class Fleet {
         .read()
         .filter((entry) => entry.event === 'exited')
         .find((entry) => entry.pid === pid);
-    this.ports.delete(pid);
-    // A request that has chosen this replica connects in the next tick.
-    await new Promise((resolve) => setImmediate(resolve));
+    // The replica keeps getting requests through the signal, until it fails to take one.
+    this.stopping.add(pid);
     if (findExit() === undefined) process.kill(pid, 'SIGTERM');
     const { cause } = await this.waitFor('the replica has exited', findExit);
+    this.ports.delete(pid);
+    this.stopping.delete(pid);
     if (cause !== 'SIGTERM') this.failures.add(`process ${pid} ended with ${cause}`);
   }
 
@@ -173,10 +176,22 @@ class Fleet {
     }
   }
 
-  private async post({ style, key, duration }: Task): Promise<void> {
-    const port = [...this.ports.values()][(this.requestCount += 1) % this.ports.size];
-    const sent = request(`http://127.0.0.1:${port}/${style}/${key}/${duration}`, { method: 'POST', agent: false });
-    const [response] = await once(sent.end(), 'response');
+  /** A request that a replica has taken must succeed. During a shutdown, another one is repeated, as a proxy does. */
+  private async post(task: Task): Promise<void> {
+    const [pid, port] = [...this.ports][(this.requestCount += 1) % this.ports.size]!;
+    const wasStopping = this.stopping.size > 0;
+    const url = `http://127.0.0.1:${port}/${task.style}/${task.key}/${task.duration}`;
+    const sent = request(url, { method: 'POST', agent: false, headers: { expect: '100-continue' } });
+    let isTaken = false;
+    sent.once('continue', () => (isTaken = true));
+    const [response] = await once(sent.end(), 'response').catch((error: unknown) => {
+      if (isTaken || (!wasStopping && this.stopping.size === 0)) throw error;
+      return [];
+    });
+    if (response === undefined) {
+      if (this.stopping.has(pid)) this.ports.delete(pid);
+      return this.post(task);
+    }
     const body = await text(response);
     if (response.statusCode !== 201) throw new Error(`status ${response.statusCode}: ${body}`);
   }

@@ -88,7 +88,7 @@ async function http() {
   const events = [await get('/orders/events'), await app.get(LockService).run('order', () => get('/orders/events'))];
   const pages = [(await get('/one')).status, (await get('/two/files/page.js')).status];
   const healthy = await checkHealth();
-  indicator.onModuleDestroy();
+  await app.get(LockService).drain();
   const closing = await checkHealth();
   await app.close();
   return { free, locked, events, pages, healthy, closing };
@@ -98,9 +98,14 @@ async function http() {
 async function shutdown() {
   const observe = async (place) => {
     const seen = {};
+    let hasCallEnded = false;
     class Hooks {
+      onModuleDestroy() {
+        seen.hasCallEndedInFirstHook = hasCallEnded;
+      }
+
       beforeApplicationShutdown() {
-        seen.isServingInPause = app.getHttpServer().listening && !locks.isClosing;
+        seen.isServingInPause = app.getHttpServer().listening && !locks.isClosed;
       }
 
       onApplicationShutdown() {
@@ -110,7 +115,8 @@ async function shutdown() {
     const app = await start(place([Hooks]));
     const locks = app.get(LockService);
     await app.listen(0, '127.0.0.1');
-    await app.close();
+    const call = locks.run('job', () => until(() => locks.isClosing).then(() => (hasCallEnded = true)));
+    await Promise.all([call, app.close()]);
     return seen;
   };
   const inGlobalModule = (providers) => ({ module: createModule({ providers }), global: true });
@@ -171,13 +177,13 @@ async function lazyModule() {
     }
   }
   Inject(LockService)(Reports, undefined, 0);
-  class Pause {
-    beforeApplicationShutdown() {
-      seen.isServingInPause = app.getHttpServer().listening && !locks.isClosing;
+  class Hooks {
+    onModuleDestroy() {
+      seen.isClosingInFirstHook = locks.isClosing;
     }
   }
   const shared = createModule({ imports: [LockModule.forRootAsync({ useFactory })], exports: [LockModule] });
-  const app = await start({ imports: [shared], providers: [Pause] });
+  const app = await start({ imports: [shared], providers: [Hooks] });
   const locks = app.get(LockService);
   await app.listen(0, '127.0.0.1');
   const lazy = await app.get(LazyModuleLoader).load(() => createModule({ imports: [shared], providers: [Reports] }));

@@ -14,7 +14,7 @@ import { MercuriusDriver } from '@nestjs/mercurius';
 import { ExpressAdapter } from '@nestjs/platform-express';
 import { FastifyAdapter } from '@nestjs/platform-fastify';
 import { Keyv } from 'keyv';
-import { LockModule } from 'nestjs-locked';
+import { LockModule, LockService } from 'nestjs-locked';
 import { createModule, decorate } from './decorate.mjs';
 
 const [api, redisUrl, variant] = process.argv.slice(2);
@@ -56,7 +56,7 @@ const openStore = () => new Keyv({ store: new KeyvValkey(redisUrl) });
 const imports = [CqrsModule.forRoot(), CacheModule.register({ stores: [openStore()] })];
 const schema = { typeDefs: 'type Query { order: ID }', resolvers: { Query: { order } } };
 if (driver) imports.push(GraphQLModule.forRoot({ driver, ...schema }));
-if (variant === 'with') imports.push(LockModule.forRoot());
+if (variant === 'with') imports.push(LockModule.forRoot({ drainMs: 120_000 }));
 const root = createModule({ imports, controllers: [Orders], providers: [Mailer] });
 const app = await NestFactory.create(root, new Adapter(), { logger: false, abortOnError: false });
 await app.listen(0, '127.0.0.1');
@@ -81,7 +81,15 @@ async function send(agent) {
 
 const agents = Array.from({ length: 20 }, () => new Agent({ keepAlive: true }));
 await Promise.all(agents.map(send));
-// No request is in flight at the signal, so that the result without the module does not depend on a race.
+// A locked job keeps the application open for one more order of each client.
+if (variant === 'with') {
+  const locks = app.get(LockService);
+  void locks.run('job', async () => {
+    for (let poll = 0; poll < 10_000 && !locks.isClosing; poll += 1) await sleep(5);
+    await Promise.all(agents.map(send));
+  });
+}
+// No request is in flight when Nest begins, so that the result does not depend on a race.
 const closed = app.close('SIGTERM');
 for (let poll = 0; poll < 10_000 && app.getHttpServer().listening; poll += 1) await sleep(5);
 await Promise.all([closed, ...agents.map(send)]);
