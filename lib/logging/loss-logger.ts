@@ -78,7 +78,8 @@ function formatLossWarning({ error: { message }, request: { operation } }: Loss,
 
 function formatKeptWarning(keys: readonly string[]): string {
   return (
-    `These locks are lost, but the server keeps their keys until their code ends or releases them: ${formatList(keys.map(quote))}. ` +
+    'These locks are lost, but the server keeps their keys until their code ends or releases them: ' +
+    `${formatList(keys.map(quote))}. ` +
     'Stop the work when lock.signal aborts, and release a lost lock from acquire(). If the code hangs, use forceRelease.'
   );
 }

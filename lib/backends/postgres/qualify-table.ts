@@ -1,7 +1,8 @@
-import type { ClientConfig } from 'pg';
+import pg, { type ClientConfig } from 'pg';
 import { DEFAULT_LOCK_TABLE } from '../../core/contract/default-namespaces.js';
 import { LockConfigError } from '../../errors/lock-config.error.js';
 import { quote } from '../../errors/messages.js';
+import { hasMethod } from '../../utils/validate-options.js';
 
 /**
  * Returns the option `table` with the schema that the URL names, as those of Prisma and JDBC do. `pg` ignores these
@@ -33,8 +34,15 @@ export function qualifyTable(source: ClientConfig | string, table = DEFAULT_LOCK
       `PostgresBackend: the schema in the URL must have up to 63 letters, digits and _, not ${quote(schema)}`,
     );
   }
-  const searchPath =
-    parameters.get('search_path') ?? /search.path=(\S+)/.exec(parameters.get('options') ?? options)?.[1];
+  if (hasMethod(source, 'onConnect')) {
+    throw new LockConfigError(
+      'PostgresBackend: options.onConnect is not called, so the table would not follow a search_path that it sets. ' +
+        `Name its schema in the option table, as in 'public.${table}'`,
+    );
+  }
+  // `pg` sends the first of these sources, and the server applies the last search path in it.
+  const startupOptions = parameters.get('options') || options || process.env['PGOPTIONS'] || pg.defaults.options || '';
+  const searchPath = parameters.get('search_path') ?? /.*search.path=(\S+)/is.exec(startupOptions)?.[1];
   if (searchPath === undefined || /^"?public"?(,|$)/.test(searchPath)) return table;
   throw new LockConfigError(
     `PostgresBackend: the table does not follow the search_path of the connection (${searchPath}). ` +

@@ -1,3 +1,7 @@
+import { randomUUID } from 'node:crypto';
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { runInThisContext } from 'node:vm';
 import { describe, expect, it } from '@jest/globals';
 import { Module } from '@nestjs/common';
 import { LockLostError, LockModule, LockService } from 'nestjs-locked';
@@ -8,6 +12,7 @@ import { TelemetryModule } from '../../../docs/snippets/observability/telemetry.
 import { LogCollector } from '../../support/applications/apps.js';
 import { Telemetry } from '../../support/applications/telemetry.js';
 import { withApplication } from '../../support/repository/documentation.js';
+import { ROOT } from '../../support/repository/source.js';
 
 describe('docs/observability.md', () => {
   it('shows a health check, whose lock appears in the metrics', async () => {
@@ -25,6 +30,16 @@ describe('docs/observability.md', () => {
       await telemetry.stop();
     }
   });
+
+  it.each(['docs/observability.md', 'lib/features/integrations/opentelemetry/observe-locks.ts'])(
+    'the keyTemplate in %s has a fixed set of results',
+    (file) => {
+      const [, source = ''] = /(\(key\) => .+?)(?: \}\))?`/.exec(readFileSync(join(ROOT, file), 'utf8')) ?? [];
+      const keyTemplate: (key: string) => unknown = runInThisContext(source);
+      const keys = ['order:', 'order:', 'wallet:', ''].map((kind) => kind + randomUUID());
+      expect(keys.map(keyTemplate)).toEqual(['order', 'order', 'wallet', undefined]);
+    },
+  );
 
   it('shows a listener that logs an error when a lock is lost', async () => {
     const backend = new TestingBackend();

@@ -159,6 +159,21 @@ const CASES = {
     await a.close();
   },
 
+  async "a listener of its emitter's key does not run in an ended transaction, and may leave it"({ a, key, id }) {
+    const emitAndListen = async (surround) => {
+      const heard = new Promise((resolve) => a.events.once(key, () => resolve(runLocked(a, key, () => a.deposit(id)))));
+      const emit = () => void surround(async () => a.events.emit(key));
+      // The event comes from a helper that joins the transaction.
+      await Promise.all([heard, a.inRequest(() => runLocked(a, key, () => a.transaction(async () => emit())))]);
+    };
+    await emitAndListen((emit) => a.leave(emit));
+    assert.equal(await a.readCommitted(id), 1);
+    // Only some libraries remove an ended transaction from the context.
+    const error = await emitAndListen((emit) => emit()).catch((reason) => reason);
+    if (error !== undefined) assert.match(error.message, /inside an open transaction.* leave the transaction/);
+    assert.equal(await a.readCommitted(id), error === undefined ? 2 : 1);
+  },
+
   async 'a reentrant call joins the transaction, and may fence it again'({ a, key, id }) {
     const inner = () => a.locks.run(key, { reentrant: true }, () => runFenced(a, () => a.add(id)));
     await runLocked(a, key, inner);

@@ -137,7 +137,7 @@ describe('NoopLockService outside of tests', () => {
     for (const [, text] of others) expect(text).not.toMatch(/testing\/|Unlocked[A-Z]\w*Service/);
   });
 
-  it('cannot be enabled by the environment, because the library reads only NODE_ENV and npm_package_name', () => {
+  it('cannot be enabled by the environment, because the library reads only three standard variables', () => {
     const read = [...readSourceFiles('lib')].flatMap(([path, text]) => {
       const names = text.match(/process\.env\W*\w*/g) ?? [];
       // The command has variables of its own, and runs in no application.
@@ -145,7 +145,7 @@ describe('NoopLockService outside of tests', () => {
       return path === 'features/cli/main.ts' ? names.filter((name) => !ofCommand.test(name)) : names;
     });
     expect(read.length).toBeGreaterThan(0);
-    expect(read.filter((name) => !/\b(NODE_ENV|npm_package_name)$/.test(name))).toEqual([]);
+    expect(read.filter((name) => !/\b(NODE_ENV|npm_package_name|PGOPTIONS)$/.test(name))).toEqual([]);
   });
 
   it('does not affect other services and applications', async () => {

@@ -1,4 +1,5 @@
-import { describe, expect, it, jest } from '@jest/globals';
+import { afterEach, describe, expect, it, jest } from '@jest/globals';
+import pg from 'pg';
 import { MysqlStore } from '../../../../lib/backends/mysql/mysql.store.js';
 import { PostgresStore } from '../../../../lib/backends/postgres/postgres.store.js';
 import { LockConfigError } from '../../../../lib/core/index.js';
@@ -42,6 +43,32 @@ describe('the url of PostgreSQL', () => {
 
   it('is refused if pg cannot parse it', () => {
     expectRefusal(() => new PostgresStore({ url: 'postgres://user:swordfish@host:port/shop' }), /url is invalid/);
+  });
+});
+
+describe('a search path of PostgreSQL', () => {
+  const { env } = process;
+  afterEach(() => {
+    process.env = env;
+    delete pg.defaults.options;
+  });
+
+  it.each<[string, (config: pg.ClientConfig) => unknown]>([
+    ['PGOPTIONS', () => (process.env = { ...env, PGOPTIONS: '-c search_path=staging' })],
+    ['the defaults of pg', () => (pg.defaults.options = '-c search_path=staging')],
+    ['upper case', (config) => (config.options = '-c SEARCH_PATH=staging')],
+    ['a second setting', (config) => (config.options = '-c search_path=public -c search_path=staging')],
+  ])('in %s is refused, unless the table names its schema', async (_name, configure) => {
+    const options = { password: 'swordfish' };
+    configure(options);
+    expectRefusal(() => new PostgresStore({ options }), /search_path of the connection \(staging\)/);
+    await new PostgresStore({ options, table: 'staging.locks' }).close();
+  });
+
+  it('that the hook of a pool may set is refused, unless the table names its schema', async () => {
+    const options = { password: 'swordfish', onConnect: () => undefined };
+    expectRefusal(() => new PostgresStore({ options }), /onConnect/);
+    await new PostgresStore({ options, table: 'staging.locks' }).close();
   });
 });
 
