@@ -34,5 +34,5 @@ export const createHash = () => ({ update: () => ({ digest: () => '' }) });
 const unused = (): never => {
   throw new Error('not available in browsers');
 };
-export { unused as randomUUID, unused as setTimeout };
+export { unused as isUtf8, unused as randomUUID, unused as setTimeout };
 export { setImmediate } from './globals.js';
