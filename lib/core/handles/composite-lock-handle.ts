@@ -7,10 +7,19 @@ import { LockHandle } from './lock-handle.js';
 /**
  * A lock that consists of other locks, and is held as long as all of them are. It is used for a lock on several keys,
  * and for the lock of a nested call. The lock of a nested call has only one part, which is the lock of the outer call.
+ *
+ * Each key of a nested list leads to the same outer locks. So no member passes a question on to its parts recursively,
+ * which would cost the number of keys to the power of the depth.
  */
 export class CompositeLockHandle extends LockHandle {
   override readonly isReentered: boolean;
   private readonly listenerRemovers: readonly (() => void)[];
+  private readonly originalLocks = new Map<string, LockHandle & OriginalLock>();
+  /** The parts that this call has acquired itself. */
+  private readonly ownLocks: LockHandle[] = [];
+  /** The locks that this call has entered again. */
+  private readonly outerLocks = new Set<LockHandle>();
+  private tokens: ReadonlyMap<string, bigint> | undefined = undefined;
 
   /**
    * @param keys The keys that the caller requested. The outer lock of a nested call may have additional keys.
@@ -25,7 +34,14 @@ export class CompositeLockHandle extends LockHandle {
     private readonly finishNestedCall?: () => void,
   ) {
     super(runtime);
-    this.isReentered = finishNestedCall !== undefined || parts.every(({ isReentered }) => isReentered);
+    for (const part of parts) {
+      const outerLock = this.outerLock ?? (part instanceof CompositeLockHandle ? part.outerLock : undefined);
+      if (outerLock === undefined) this.ownLocks.push(part);
+      else this.outerLocks.add(outerLock);
+      const { key } = part === outerLock ? this : part;
+      this.originalLocks.set(key, part.getOriginalLock(key));
+    }
+    this.isReentered = this.ownLocks.length === 0;
     this.listenerRemovers = parts.flatMap((part) => [
       part.onEnd((loss) => loss && this.requestStop(loss)),
       part.onOwnershipEnd((loss) => loss && this.markLost(loss)),
@@ -33,12 +49,11 @@ export class CompositeLockHandle extends LockHandle {
   }
 
   get fencingTokens(): ReadonlyMap<string, bigint> {
-    const all = this.parts.flatMap(({ fencingTokens }) => [...fencingTokens]);
-    return new Map(all.filter(([key]) => this.keys.includes(key)).toSorted(([a], [b]) => (a < b ? -1 : 1)));
+    return (this.tokens ??= new Map(this.keys.map((key) => [key, this.getOriginalLock(key).fencingToken])));
   }
 
   get isInDoubt(): boolean {
-    return this.parts.some(({ isInDoubt }) => isInDoubt);
+    return this.findSources().singles.some(({ isInDoubt }) => isInDoubt);
   }
 
   protected override get outerLock(): LockHandle | undefined {
@@ -46,7 +61,11 @@ export class CompositeLockHandle extends LockHandle {
   }
 
   override get retainedLocks(): readonly LockHandle[] {
-    return [...this.parts, ...super.retainedLocks];
+    return [...super.retainedLocks, ...this.outerLocks];
+  }
+
+  hasKey(key: string): boolean {
+    return this.originalLocks.has(key);
   }
 
   getMaxHolders(key: string): number {
@@ -54,7 +73,7 @@ export class CompositeLockHandle extends LockHandle {
   }
 
   getOriginalLock(key: string): LockHandle & OriginalLock {
-    return this.parts.find((part) => part.keys.includes(key))!.getOriginalLock(key);
+    return this.originalLocks.get(key)!;
   }
 
   override createEarlyLossError(): LockError {
@@ -72,17 +91,19 @@ export class CompositeLockHandle extends LockHandle {
   }
 
   async renewAndWait(): Promise<void> {
-    await Promise.all(this.parts.map((part) => part.renewAndWait()));
+    await Promise.all(this.findSources().singles.map((lock) => lock.renewAndWait()));
   }
 
   protected checkRemainingLeaseMs(): number {
-    return Math.min(...this.parts.map((part) => part.checkOwnedMs()));
+    const { composites, singles } = this.findSources();
+    for (const lock of composites) if (lock.checkIsLost()) return 0;
+    return singles.reduce((remainingMs, lock) => Math.min(remainingMs, lock.checkOwnedMs()), Infinity);
   }
 
   protected doRelease(): void {
-    const wasHeld = this.checkRemainingMs() > 0;
     for (const removeListener of this.listenerRemovers) removeListener();
     if (this.finishNestedCall !== undefined) {
+      const wasHeld = this.loss === undefined && this.getOriginalLock(this.key).checkOwnedMs() > 0;
       this.finishNestedCall();
       this.resolveRelease(wasHeld);
       return;
@@ -92,5 +113,18 @@ export class CompositeLockHandle extends LockHandle {
       for (const { loss } of this.parts) if (loss !== undefined) this.markLost(loss);
       this.resolveRelease(!results.includes(false));
     });
+  }
+
+  /** Returns all locks on which this one depends, including itself, each once. */
+  private findSources(): { composites: Iterable<CompositeLockHandle>; singles: readonly LockHandle[] } {
+    const composites = new Set<CompositeLockHandle>([this]);
+    const singles = new Set<LockHandle>();
+    for (const { ownLocks, outerLocks } of composites) {
+      for (const lock of [...ownLocks, ...outerLocks]) {
+        if (lock instanceof CompositeLockHandle) composites.add(lock);
+        else singles.add(lock);
+      }
+    }
+    return { composites, singles: [...singles] };
   }
 }

@@ -60,7 +60,7 @@ export class LockContext {
     const locks = new Set<LockHandle>();
     for (const { lock } of this.walkOutward(reach)) if (lock !== undefined) locks.add(lock);
     for (const lock of locks) {
-      if (lock.keys.includes(key) && isSameProvider(lock.runtime.backend, backend)) return lock;
+      if (lock.hasKey(key) && isSameProvider(lock.runtime.backend, backend)) return lock;
       // A nested call that has outlived its caller still keeps all of the caller's keys, so it must not wait for them.
       for (const retained of lock.retainedLocks) locks.add(retained);
     }

@@ -59,6 +59,7 @@ export abstract class LockHandle implements Lock, LockInternals {
 
   constructor(readonly runtime: Runtime) {}
 
+  abstract hasKey(key: string): boolean;
   abstract getMaxHolders(key: string): number;
   abstract getOriginalLock(key: string): LockHandle & OriginalLock;
   abstract renewAndWait(): Promise<void>;
@@ -167,10 +168,7 @@ export abstract class LockHandle implements Lock, LockInternals {
 
   /** Like `checkRemainingMs`, but ignores a request to stop. */
   checkOwnedMs(): number {
-    // If the process was paused, `maxHoldMs` may be over before its timer could run.
-    if (this.maxHoldTimer !== undefined) this.runtime.timers.runOverdue();
-    this.upperLocks?.forEach(({ runtime }) => runtime.timers.runOverdue());
-    return this.isLost ? 0 : this.checkRemainingLeaseMs();
+    return this.checkIsLost() ? 0 : this.checkRemainingLeaseMs();
   }
 
   assertHeld(): void {
@@ -335,6 +333,13 @@ export abstract class LockHandle implements Lock, LockInternals {
     return this.toJSON();
   }
 
+  protected checkIsLost(): boolean {
+    // If the process was paused, `maxHoldMs` may be over before its timer could run.
+    if (this.maxHoldTimer !== undefined) this.runtime.timers.runOverdue();
+    this.upperLocks?.forEach(({ runtime }) => runtime.timers.runOverdue());
+    return this.isLost;
+  }
+
   private endOwnership(loss: LockLostError): void {
     this.isLost = true;
     this.requestStop(loss);
@@ -357,8 +362,11 @@ export abstract class LockHandle implements Lock, LockInternals {
 
   /** The code of a nested call is also that of its caller, so the listeners of the caller's lock are told too. */
   private notifyNotHeldListeners(): void {
-    this.notHeldListeners?.forEach((listener) => listener());
-    for (const lock of this.retainedLocks) lock.notifyNotHeldListeners();
+    const locks = new Set<LockHandle>([this]);
+    for (const lock of locks) {
+      lock.notHeldListeners?.forEach((listener) => listener());
+      for (const retained of lock.retainedLocks) locks.add(retained);
+    }
   }
 
   private notifyOwnershipListeners(): void {

@@ -68,6 +68,10 @@ export class SingleLockHandle<C extends Claim> extends LockHandle {
     return this.deferredReleaseTimer !== undefined;
   }
 
+  hasKey(key: string): boolean {
+    return key === this.claim.spec.key;
+  }
+
   getMaxHolders(): number {
     return this.maxHolders;
   }
