@@ -13,6 +13,7 @@ import { freeKeys } from './scenarios/free-keys.js';
 import { heldLocks } from './scenarios/held-locks.js';
 import { httpOnDatabases } from './scenarios/http-on-databases.js';
 import { httpOnRedis } from './scenarios/http-on-redis.js';
+import { lists } from './scenarios/lists.js';
 import { slowCommits } from './scenarios/slow-commits.js';
 import { startup } from './scenarios/startup.js';
 import { transfers } from './scenarios/transfers.js';
@@ -23,6 +24,7 @@ const scenarios: readonly Scenario[] = [
   ...httpOnDatabases,
   ...freeKeys,
   busyKey,
+  lists,
   transfers,
   ...busyKeyOnDatabases,
   busySemaphore,

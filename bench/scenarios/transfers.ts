@@ -1,9 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { Redis } from 'ioredis';
-import { LockManager } from 'nestjs-locked';
-import { LEASE_MS, POLL_MS, WAIT_TIMEOUT_MS } from '../contenders/contender.js';
-import { createBackend } from '../contenders/create-backend.js';
-import { loadPeer } from '../contenders/load-peer.js';
+import { listContenders, type Replica } from '../contenders/list-contenders.js';
+import { POLL_MS } from '../contenders/contender.js';
 import { formatEstimate, type Scenario } from '../page.js';
 import { reportProgress } from '../report-progress.js';
 import { estimate, runRounds } from '../rounds.js';
@@ -14,36 +11,16 @@ const INTERVAL_MS = 20;
 /** It sorts after the keys of the customers, so a transfer has the other key when it begins to wait for this one. */
 const SHOP = 'shop';
 
-interface Replica {
-  run(keys: string[], body: () => Promise<unknown>): Promise<unknown>;
-  close(): Promise<unknown>;
-}
-
-type RedlockClass = new (
-  clients: readonly Redis[],
-  settings: object,
-) => { using(keys: string[], ms: number, body: () => Promise<unknown>): Promise<unknown> };
-
-const contenders = {
-  'nestjs-locked': async (url) => new LockManager({ backend: await createBackend(url), waitMs: WAIT_TIMEOUT_MS }),
-  async redlock(url) {
-    const Redlock = loadPeer<{ default: RedlockClass }>('redlock').default;
-    const client = new Redis(url);
-    const locks = new Redlock([client], { retryCount: -1, retryDelay: POLL_MS, retryJitter: 2 });
-    return { run: (keys, body) => locks.using(keys, LEASE_MS, body), close: () => client.quit() };
-  },
-} satisfies Record<string, (url: string) => Promise<Replica>>;
-
 export const transfers: Scenario = {
   name: 'transfers',
   title: 'Transfers beside a long payout',
   onRedis: true,
   async measure(url, settings) {
-    const names = Object.keys(contenders) as (keyof typeof contenders)[];
+    const names = Object.keys(listContenders) as (keyof typeof listContenders)[];
     const payoutMs = settings.measurementMs * 20;
     const samples = await runRounds(names, settings, async (name) => {
       reportProgress(`  ${name}`);
-      const replicas = await Promise.all([contenders[name](url), contenders[name](url)]);
+      const replicas = await Promise.all([listContenders[name](url), listContenders[name](url)]);
       const waitsMs = await measureWaits(replicas, payoutMs);
       await Promise.all(replicas.map((replica) => replica.close()));
       const slowPercent = (100 * waitsMs.filter((ms) => ms > 1_000).length) / waitsMs.length;

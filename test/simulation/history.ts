@@ -147,6 +147,8 @@ interface EventDetails {
   /** A call for several keys has achieved something. Only the statistics read this entry. */
   readonly cartHandled: { readonly caller: string; readonly result: CartResult };
 
+  /** The core has created a claim that may be granted only while the previous one holds its key. */
+  readonly chained: { readonly claim: string; readonly previous: string };
   /** The core has called a backend, and got an answer. */
   readonly sent: ClaimCall & { readonly leaseMs: number; readonly maxHolders: number; readonly enqueue: boolean };
   readonly responded: ClaimCall & {

@@ -27,6 +27,7 @@ const SETTLE_TIMEOUT_MS = 60_000;
 const LAST_CALLS_MS = 2_000;
 const KEYS = ['a', 'b', 'c', ...NESTED_KEYS];
 const BUSY_KEYS = ['a', 'b', 'c', ['a', 'b'], ['b', 'c'], ['a', 'b', 'c']];
+const LIST_KEYS = Array.from({ length: 40 }, (_, index) => `k${index}`);
 /** The time within which the callers of the busy keys arrive. */
 const BUSY_MS = 10_000;
 /** How many callers share one key at once, in which part of the seeds: many, and enough to exhaust the stack. */
@@ -71,6 +72,8 @@ class SimulationRun {
     if (this.family.reservations === undefined) this.call(4 + rng.below(16), chaosMs);
     else this.reserve();
     if (this.family.hasBusyKeys) for (const keys of BUSY_KEYS) this.call(12, BUSY_MS, { keys });
+    for (let lists = this.family.hasLongLists ? 8 : 0; lists > 0; lists -= 1)
+      this.call(1, chaosMs, { keys: rng.shuffle(LIST_KEYS).slice(0, rng.oneOf(1, 2, 3, 5, 12, 40)) });
     const burst = BURSTS.findLast(({ everySeeds }) => this.seed % everySeeds === everySeeds / 2);
     if (burst !== undefined) this.call(burst.callers, chaosMs / 10, { isInBurst: true });
     for (let faults = rng.below(6); faults > 0; faults -= 1) {

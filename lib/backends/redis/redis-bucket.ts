@@ -22,6 +22,7 @@ const MAX_BATCH_SIZE_AFTER_RENEWAL = 250;
 const VERB_CODES = {
   join: 'j',
   try: 't',
+  tryAfter: 'x',
   rejoin: 'J',
   retry: 'T',
   renew: 'r',
@@ -179,7 +180,7 @@ export class RedisBucket {
   }
 
   private send(batch: Batch, sentAt: number, onSent: OnSent | undefined): Promise<unknown> {
-    const keys = /[jtJTau]/.test(batch.verbs) ? [...batch.keys, `${this.keyPrefix}last`] : batch.keys;
+    const keys = /[jtxJTau]/.test(batch.verbs) ? [...batch.keys, `${this.keyPrefix}last`] : batch.keys;
     // `notAfter` is the server time after which the script rejects the attempts of this batch, because the command has
     // timed out in this process. The value is an upper bound: the server read its clock after `serverTimeRequestedAt`,
     // so the server's clock has advanced since then by no more than the local clock.

@@ -122,6 +122,7 @@ export class RedisClaim implements BackendClaim {
     const { bucket, queueKey, request, lastWaitingReply } = this;
     const claim = this.encodedClaim + (request.process ?? '');
     const attemptNumber = (this.lastRequestNumber += 1);
+    const after = attemptNumber === 1 ? request.after : undefined;
     const parseReply = (reply: unknown): ClaimStatus | Promise<ClaimStatus> => {
       if (typeof reply === 'number') {
         // The claim was granted while it was waiting, but no notification arrived. The subscriber connection may be
@@ -131,11 +132,15 @@ export class RedisClaim implements BackendClaim {
         return { held: true, sequence: BigInt(reply), leaseMs: request.leaseMs };
       }
       const refusal = reply as Exclude<AttemptReply, number>;
-      return !isResend && this.prepareResend(attemptNumber, refusal)
+      return !isResend && after === undefined && this.prepareResend(attemptNumber, refusal)
         ? this.sendAttempt(enqueue, true)
         : this.handleRefusal(attemptNumber, refusal);
     };
     const { reservationSequence } = request;
+    if (after !== undefined) {
+      const payload = `${after.id} ${Buffer.byteLength(claim)} ${claim}${bucket.getQueueKey(after.key)}`;
+      return bucket.call('tryAfter', queueKey, payload, parseReply, isDecision);
+    }
     if (reservationSequence !== undefined)
       return bucket.call('run', queueKey, `${reservationSequence} ${claim}`, parseReply, isDecision);
     // Later attempts use other verbs, because by then the claim may have been evicted or have an outdated sequence.

@@ -100,6 +100,11 @@ export class RedisBackend implements LockBackend {
     this.records = new RedisRecords(() => this.context.buckets[0]!, random);
   }
 
+  /** False on a Cluster, whose keys are in different hash slots. */
+  get acceptsChains(): boolean {
+    return !this.context.transport.isCluster;
+  }
+
   get warnings(): readonly string[] {
     return this.checker.warnings;
   }

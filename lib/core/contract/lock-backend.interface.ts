@@ -66,6 +66,9 @@ export interface LockBackend {
    */
   readonly acceptsLateRenewals?: boolean;
 
+  /** Whether the backend honors `ClaimRequest.after`, so that keys can share a round trip. Default: false. */
+  readonly acceptsChains?: boolean;
+
   /**
    * Warnings about settings of the connected servers that may cause lost locks, one sentence each. The list is
    * undefined or empty if there are no warnings. A warning ends when a later check no longer finds its cause.
@@ -179,6 +182,11 @@ export interface ClaimRequest {
    * the queue is empty. Once a run is in the queue, it behaves like any other claim.
    */
   readonly reservationSequence?: bigint | undefined;
+  /**
+   * Chains this exclusive claim to a claim on another key, whose attempt has just been made. The first attempt must be
+   * refused unless that claim holds its key, and may be refused in any case. All attempts have `enqueue: false`.
+   */
+  readonly after?: Pick<ClaimRequest, 'id' | 'key'> | undefined;
   /**
    * A description of the process for diagnostics: 1 to 200 bytes of well-formed UTF-8. The backend stores it with the
    * claim and never interprets it.

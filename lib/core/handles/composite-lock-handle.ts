@@ -115,16 +115,17 @@ export class CompositeLockHandle extends LockHandle {
     });
   }
 
-  /** Returns all locks on which this one depends, including itself, each once. */
+  /** Returns all locks on which this one depends, including itself. Each composite lock is visited once. */
   private findSources(): { composites: Iterable<CompositeLockHandle>; singles: readonly LockHandle[] } {
     const composites = new Set<CompositeLockHandle>([this]);
-    const singles = new Set<LockHandle>();
+    const singles: LockHandle[] = [];
     for (const { ownLocks, outerLocks } of composites) {
-      for (const lock of [...ownLocks, ...outerLocks]) {
+      for (const lock of ownLocks) singles.push(lock);
+      for (const lock of outerLocks) {
         if (lock instanceof CompositeLockHandle) composites.add(lock);
-        else singles.add(lock);
+        else singles.push(lock);
       }
     }
-    return { composites, singles: [...singles] };
+    return { composites, singles };
   }
 }

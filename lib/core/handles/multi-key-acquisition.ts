@@ -8,10 +8,19 @@ import type { LockHandle } from './lock-handle.js';
 
 /** A back-off may cost the call its places in the queues. So it happens only in a wait that begins this early. */
 const BACK_OFF_WAIT_FRACTION = 1 / 2;
+/** The tries behind a busy key are wasted, and a lost response blocks all keys of a chain, so a chain is short. */
+const MAX_CHAIN_LENGTH = 32;
+
+/** Rejects a chained try whose call has to ask for the key again. The key may be free or taken. */
+export const CHAIN_BROKEN = Symbol('chainBroken');
 
 /** What a MultiKeyAcquisition needs from its lock manager. The last two methods return a function that unsubscribes. */
 export interface KeySource {
   acquire(key: string, request: LockRequest): Promise<LockHandle>;
+  /** Returns whether a request for the key would go straight to a backend that can chain it. */
+  canChain(key: string): boolean;
+  /** Chains a try to the new request for `previousKey`, or returns undefined if that is not in flight. */
+  tryAfter(previousKey: string, key: string, request: LockRequest): Promise<LockHandle> | undefined;
   /** Calls `listener` when the holders of an awaited key have not changed for a while. */
   onStall(key: string, listener: () => void): (() => void) | undefined;
   onClose(listener: () => void): () => void;
@@ -52,9 +61,9 @@ export class MultiKeyAcquisition {
     try {
       for (let key = keys[0]; key !== undefined; key = keys[held.length]) {
         const index = held.length;
-        const lock = await this.waitFor(key);
-        if (held.length === index || (await this.retake(keys.slice(0, index)))) held.push(lock);
-        else this.giveUpPlace(lock);
+        const locks = await this.acquireChain(key, keys.slice(index + 1, index + MAX_CHAIN_LENGTH));
+        if (held.length === index || (await this.retake(keys.slice(0, index)))) held.push(...locks);
+        else for (const lock of locks) this.giveUpPlace(lock);
       }
       const composite = new CompositeLockHandle(runtime, held, keys.toSorted(), this.waitedMs);
       if (!composite.isConfirmed) await confirmHeld(runtime, composite, request);
@@ -80,9 +89,33 @@ export class MultiKeyAcquisition {
     return this.runtime.clock.now() - this.startedAt;
   }
 
-  private async waitFor(key: string): Promise<LockHandle> {
+  /**
+   * Waits for one key, and tries the next ones in the same round trip. Each of them is granted only after the one
+   * before it. Returns the locks in order, up to the first key that was not granted.
+   */
+  private async acquireChain(firstKey: string, nextKeys: readonly string[]): Promise<LockHandle[]> {
+    const { source } = this;
+    const request = { ...this.request, waitMs: Math.max(0, this.request.waitMs - this.waitedMs) };
+    const candidates = source.canChain(firstKey) ? nextKeys : [];
+    const first = this.waitFor(firstKey, request);
+    const tries: Promise<LockHandle>[] = [];
+    for (const [index, key] of candidates.entries()) {
+      const trying = source.canChain(key) && source.tryAfter(candidates[index - 1] ?? firstKey, key, request);
+      if (!trying) break;
+      tries.push(trying.then((lock) => this.track(lock)));
+    }
+    const results = Promise.allSettled(tries);
+    const locks = [await first];
+    for (const result of await results) {
+      if (result.status === 'fulfilled') locks.push(result.value);
+      else if (result.reason !== CHAIN_BROKEN) throw result.reason;
+    }
+    return locks;
+  }
+
+  private async waitFor(key: string, keyRequest: LockRequest): Promise<LockHandle> {
     const { request, source, waitedMs } = this;
-    const acquiring = source.acquire(key, { ...request, waitMs: Math.max(0, request.waitMs - waitedMs) });
+    const acquiring = source.acquire(key, keyRequest);
     const mayBackOff =
       !this.hasLostPlace &&
       waitedMs < request.waitMs * BACK_OFF_WAIT_FRACTION &&

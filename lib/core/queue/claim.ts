@@ -116,6 +116,8 @@ export abstract class Claim implements BackendCall<ClaimStatus> {
   protected abstract readonly listener: ClaimListener<this>;
   /** Whether the code of a caller may still be running under this claim. */
   protected abstract readonly isInUse: boolean;
+  /** False while a chained claim waits for the grant of the key before it. It can then neither hold nor retry. */
+  protected abstract readonly isReached: boolean;
 
   private state: ClaimState = 'acquiring';
   private grant: HeldStatus | undefined = undefined;
@@ -214,6 +216,7 @@ export abstract class Claim implements BackendCall<ClaimStatus> {
   /** Sends an attempt to acquire the key, as soon as the backend's limit of concurrent attempts allows it. */
   attempt(): void {
     const { attemptSemaphore } = this.runtime;
+    if (this.lastError !== undefined && !this.isReached) return;
     this.attemptInFlight = true;
     if (attemptSemaphore.tryAcquire()) this.startAttempt();
     else attemptSemaphore.acquire(this, () => this.startAttempt());
@@ -329,6 +332,7 @@ export abstract class Claim implements BackendCall<ClaimStatus> {
       this.onError(new Error(`the backend responded too late for a lease of ${status.leaseMs} ms`));
       return;
     }
+    if (status.held && !this.isReached) return this.onError(new Error('the key before this one is not granted yet'));
     this.attemptInFlight = false;
     runtime.recordResponse();
     this.lastAnsweredAttemptSentAt = attemptSentAt;
@@ -350,7 +354,7 @@ export abstract class Claim implements BackendCall<ClaimStatus> {
       return;
     }
     this.lastError = error;
-    this.consecutiveFailures += 1;
+    if (this.isReached) this.consecutiveFailures += 1;
     if (this.consecutiveFailures === 1) this.failingSince = this.runtime.clock.now();
     if (isLockError(error) || this.hasFailedForTooLong()) this.release();
     this.listener.onFailed(this, error);
@@ -372,13 +376,14 @@ export abstract class Claim implements BackendCall<ClaimStatus> {
 
   /**
    * Returns whether the claim should stop retrying. A single failure is never enough, because a blocked event loop may
-   * have caused the failure. For a final attempt, the result is always false: the attempt is retried until its caller's
-   * `backendTimeoutMs` ends the wait.
+   * have caused the failure. A final attempt is retried until its caller's `backendTimeoutMs` ends the wait, except
+   * in a chain, whose caller may have no deadline.
    */
   private hasFailedForTooLong(): boolean {
     const failingMs = this.runtime.clock.now() - this.failingSince;
     const limitMs = Math.max(this.spec.leaseMs, CALL_TIMEOUT_MS);
-    return !this.finalAttempt && this.consecutiveFailures > 1 && failingMs >= limitMs;
+    const mayGiveUp = !this.finalAttempt || this.spec.after !== undefined;
+    return mayGiveUp && this.consecutiveFailures > 1 && failingMs >= limitMs;
   }
 
   private handleGrant(status: HeldStatus, now: number): void {
@@ -492,7 +497,8 @@ export abstract class Claim implements BackendCall<ClaimStatus> {
         if (failures === 0) onReleased?.(result === 'evicted' ? 'forced' : wasHeld ? 'released' : 'not-found');
       },
       onError: (error) => {
-        if (events.hasListeners) events.emit({ type: 'release-failed', error, ...this.eventFields });
+        const wasSpeculative = spec.after !== undefined && this.grant === undefined;
+        if (events.hasListeners && !wasSpeculative) events.emit({ type: 'release-failed', error, ...this.eventFields });
         failures += 1;
         const hasExpired = clock.now() - startedAt >= WITHDRAWAL_RETRY_LEASE_FACTOR * spec.leaseMs;
         // A last renewal that does not prolong the lease is not worth delaying the shutdown.

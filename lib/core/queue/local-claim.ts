@@ -43,6 +43,10 @@ export class LocalClaim extends Claim {
     return [...this.locks].some(({ isFinished }) => !isFinished);
   }
 
+  get isReached(): boolean {
+    return this.assignedWaiter?.isReached ?? true;
+  }
+
   get hasUnreleasedLocks(): boolean {
     return (this.unreleasedLocks?.size ?? 0) > 0;
   }
@@ -109,16 +113,27 @@ export class LocalWaiter extends Waiter<LockHandle> {
   private pastDeadline = this.request.waitMs === 0;
   private responseCountAtDeadline = this.runtime.responseCount;
   private aheadWhenQueued: number | undefined = undefined;
+  private hasLock = false;
+  private outcomeListener: (() => void) | undefined = undefined;
 
-  /** @param context The locks that the caller holds while it waits. The dashboard uses them to find deadlocks. */
+  /**
+   * @param context The locks that the caller holds while it waits. The dashboard uses them to find deadlocks.
+   * @param previous In a chain, the waiter of the same call for the key before this one.
+   */
   constructor(
     runtime: Runtime,
     request: LockRequest,
     readonly context: LockContext | undefined,
     resolve: (lock: LockHandle) => void,
     reject: (reason: unknown) => void,
+    readonly previous: LocalWaiter | undefined,
   ) {
     super(runtime, request, resolve, reject);
+  }
+
+  /** Whether the call has got its earlier keys. Until then, it may have to wait for one, and must not hold this key. */
+  get isReached(): boolean {
+    return this.previous?.hasLock ?? true;
   }
 
   /** The claim that is being acquired for this waiter, or undefined while the waiter is only in the local queue. */
@@ -141,6 +156,22 @@ export class LocalWaiter extends Waiter<LockHandle> {
     return this.aheadWhenQueued;
   }
 
+  /** Calls `listener` when this waiter is queued behind others, and when it is settled. */
+  onOutcome(listener: () => void): void {
+    this.outcomeListener = listener;
+  }
+
+  override resolve(lock: LockHandle): void {
+    super.resolve(lock);
+    this.hasLock = true;
+    this.outcomeListener?.();
+  }
+
+  override reject(reason: unknown): void {
+    super.reject(reason);
+    this.outcomeListener?.();
+  }
+
   /** Only `LocalClaim.assignTo` calls this method, so that both sides of the link stay in sync. */
   setClaim(claim: LocalClaim | undefined): void {
     this.assignedClaim = claim;
@@ -153,5 +184,6 @@ export class LocalWaiter extends Waiter<LockHandle> {
 
   recordInitialAhead(ahead: number): void {
     this.aheadWhenQueued = ahead;
+    this.outcomeListener?.();
   }
 }

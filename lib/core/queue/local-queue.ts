@@ -12,6 +12,7 @@ import { countHolders } from '../contract/lock-mode.js';
 import { SharingSet } from '../contract/sharing-set.js';
 import type { LockContext } from '../handles/lock-context.js';
 import type { LockHandle } from '../handles/lock-handle.js';
+import { CHAIN_BROKEN } from '../handles/multi-key-acquisition.js';
 import type { Runtime } from '../runtime/runtime.js';
 import type { ClaimListener } from './claim.js';
 import { LocalClaim, LocalWaiter } from './local-claim.js';
@@ -96,21 +97,19 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
 
   /**
    * Acquires the key for a caller, and then calls `resolve` or `reject`. `context` lists the locks that the caller
-   * already holds.
+   * already holds. With `previous`, which needs an empty queue, the key is only tried, as the next one of a chain.
    */
   acquire(
     request: LockRequest,
     context: LockContext | undefined,
     resolve: (lock: LockHandle) => void,
     reject: (reason: unknown) => void,
+    previous?: LocalWaiter,
   ): void {
-    const waiter = new LocalWaiter(this.runtime, request, context, resolve, reject);
+    const waiter = new LocalWaiter(this.runtime, request, context, resolve, reject, previous);
     this.addWaiter(waiter);
-    if (waiter.isSettled) return;
-    waiter.watchSignalAndDeadline(
-      (reason) => this.reject(waiter, reason, true),
-      (isGraceOver) => this.onDeadline(waiter, isGraceOver),
-    );
+    if (previous === undefined) this.startWaiting(waiter);
+    else previous.onOutcome(() => this.startWaiting(waiter));
   }
 
   /** See `StallDetector.addListener`. */
@@ -156,6 +155,7 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
   onRefused(claim: LocalClaim, { ahead }: WaitingStatus): void {
     const { waiter } = claim;
     if (waiter === undefined) return;
+    if (waiter.previous !== undefined) return this.reject(waiter, CHAIN_BROKEN);
     const keepsWaiting = claim.isPending && !waiter.isPastDeadline;
     if (keepsWaiting) this.emitQueued(waiter, ahead);
     // The key is taken, so also reject the backlogged waiters whose deadline has passed. Exception: if this claim gives
@@ -234,6 +234,17 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
     return false;
   }
 
+  private startWaiting(waiter: LocalWaiter): void {
+    if (waiter.isSettled) return;
+    if (!waiter.isReached) return this.reject(waiter, CHAIN_BROKEN);
+    waiter.watchSignalAndDeadline(
+      (reason) => this.reject(waiter, reason, true),
+      (isGraceOver) => this.onDeadline(waiter, isGraceOver),
+    );
+    // A failed try is repeated with the same claim, because a new claim could be refused on account of the old one.
+    if (waiter.previous !== undefined) waiter.claim?.retryNow();
+  }
+
   private addWaiter(waiter: LocalWaiter): void {
     const { waitersWithClaim, holders, options, backlog } = this;
     const ahead = holders.claims.size + waitersWithClaim.size + backlog.size;
@@ -247,7 +258,7 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
       // This caller tries only once. If the holders in this process already exclude the caller, no request is needed.
       if (holders.claims.canAdmit(waiter.maxHolders)) this.createClaim(waiter);
       else this.reject(waiter, this.createNotAcquiredError(waiter, { ahead }));
-    } else if (waitersWithClaim.size + backlog.size >= options.maxWaiters) {
+    } else if (this.size - (waitersWithClaim.first?.isReached === false ? 1 : 0) >= options.maxWaiters) {
       const advice = `maxWaiters (${options.maxWaiters}) callers of this process already wait for it. Retry later.`;
       this.reject(waiter, this.createNotAcquiredError(waiter, { ahead, advice }));
     } else {
@@ -269,10 +280,11 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
       operation,
       process: description,
       reservationSequence,
+      after: waiter.previous?.claim?.spec,
     };
     let claim: LocalClaim;
     try {
-      claim = new LocalClaim(runtime, spec, waiter.isPastDeadline, this);
+      claim = new LocalClaim(runtime, spec, waiter.isPastDeadline || spec.after !== undefined, this);
     } catch (error) {
       this.reject(waiter, this.createBackendError(error));
       return;
@@ -303,12 +315,13 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
     this.suspectExcludedClaims(claim);
     timers.cancel(this.conflictBackoffTimer);
     this.conflictBackoffTimer = timers.set(clock.now() + CONFLICT_BACKOFF_MS, true, () => this.dispatch());
-    if (!waiter.isPastDeadline) {
+    if (!waiter.isPastDeadline && waiter.previous === undefined) {
       this.backlog.add(waiter);
       this.emitQueued(waiter, claims.size);
     }
     claim.release();
-    if (waiter.isPastDeadline) this.reject(waiter, this.createNotAcquiredError(waiter));
+    if (waiter.previous !== undefined) this.reject(waiter, CHAIN_BROKEN);
+    else if (waiter.isPastDeadline) this.reject(waiter, this.createNotAcquiredError(waiter));
   }
 
   /**
@@ -325,7 +338,7 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
    * more response from the backend decides whether the waiter gets the lock:
    * - A waiter with a claim retries at once. That attempt is final, unless a backlogged waiter can take over the claim
    *   (see `findSuccessor`).
-   * - A backlogged waiter depends on the next response to the first pending claim.
+   * - A backlogged waiter depends on the next response to the first pending claim that may retry.
    * - A backlogged waiter that a holder in this process excludes needs no response, and is rejected at once.
    *
    * @param isGraceOver Whether `backendTimeoutMs` has also passed since the waiter's deadline.
@@ -333,7 +346,8 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
   private onDeadline(waiter: LocalWaiter, isGraceOver: boolean): void {
     const { claim } = waiter;
     const isExcluded = !this.holders.claims.canAdmit(waiter.maxHolders);
-    const decidingClaim = claim ?? (isExcluded ? undefined : this.waitersWithClaim.first?.claim);
+    const [first, second = first] = this.waitersWithClaim;
+    const decidingClaim = claim ?? (isExcluded ? undefined : (first?.isReached ? first : second)?.claim);
     if (!waiter.isPastDeadline) {
       waiter.markPastDeadline();
       claim?.retryNow(this.findSuccessor(waiter) === undefined);
@@ -383,8 +397,9 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
     const isRetried = (isBusy && request.reservationSequence !== undefined) || (!isAborted && request.isSpeculative);
     this.backlog.delete(waiter);
     this.reassignOrRelease(waiter);
-    waiter.reject(reason);
-    if (!isRetried && events.hasListeners) {
+    const isChainBroken = reason === CHAIN_BROKEN || !waiter.isReached;
+    waiter.reject(isChainBroken ? CHAIN_BROKEN : reason);
+    if (!isRetried && !isChainBroken && events.hasListeners) {
       const fields = { key: this.key, operation: request.operation, waitedMs };
       if (!isAborted && isLockError(reason)) events.emit({ type: 'acquire-failed', error: reason, ...fields });
       else events.emit({ type: 'aborted', ...fields });

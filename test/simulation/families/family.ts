@@ -31,6 +31,8 @@ export interface Family {
   readonly hasDeployments?: boolean;
   /** Whether more callers arrive than the keys can serve, and many of them want several keys. */
   readonly hasBusyKeys?: boolean;
+  /** Whether some callers ask for up to 40 keys, which is more than one chain. */
+  readonly hasLongLists?: boolean;
   open(context: SimulationContext): Store;
 }
 

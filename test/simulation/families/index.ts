@@ -2,6 +2,7 @@ import { createBusyKeysFamily } from './busy-keys.family.js';
 import { createCasFamily, createCasReservationsFamily } from './cas.family.js';
 import { createDeploymentsFamily } from './deployments.family.js';
 import { type Family } from './family.js';
+import { createLongListsFamily } from './long-lists.family.js';
 import { createMemoryFamily, createMemoryReservationsFamily } from './memory.family.js';
 import { createRedisFamily, createRedisReservationsFamily, createRedisStandbyFamily } from './redis.family.js';
 import { createZooKeeperEvictionsFamily, createZooKeeperFamily } from './zookeeper.family.js';
@@ -19,4 +20,5 @@ export const families: readonly Family[] = [
   createRedisReservationsFamily(),
   createRedisStandbyFamily(),
   createZooKeeperEvictionsFamily(),
+  ...[createRedisFamily(), createRedisStandbyFamily()].map(createLongListsFamily),
 ];

@@ -1,6 +1,7 @@
 import { type Entry } from '../history.js';
 import { backOffs } from './back-offs.js';
 import { callOrder } from './call-order.js';
+import { chains } from './chains.js';
 import { correctAnswers } from './correct-answers.js';
 import { lateRenewals } from './late-renewals.js';
 import { liveness } from './liveness.js';
@@ -27,6 +28,7 @@ export const oracles: readonly Oracle[] = [
   reentrantTurns,
   reservations,
   backOffs,
+  chains,
   lateRenewals,
 ];
 

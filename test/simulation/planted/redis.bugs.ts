@@ -4,6 +4,7 @@ import { Claim } from '../../../lib/core/queue/claim.js';
 import { type LocalClaim } from '../../../lib/core/queue/local-claim.js';
 import { readClocks } from '../../../lib/utils/clock.js';
 import { type Family } from '../families/family.js';
+import { createLongListsFamily } from '../families/long-lists.family.js';
 import { createRedisFamily, createRedisStandbyFamily } from '../families/redis.family.js';
 import { type PlantedBug, replaceMethod } from './planted-bug.js';
 
@@ -39,6 +40,12 @@ export const redisBugs: readonly PlantedBug[] = [
     name: 'Redis: a thin lock loses its lease when another claim waits for it',
     caughtBy: 'mutual exclusion',
     family: withBug([`-(nowMs + remainingMs), '~' .. claim)`, `-(nowMs + 1), '~' .. claim)`]),
+  },
+  {
+    name: 'Redis: a chained claim is granted without the claim before it',
+    caughtBy: 'chains',
+    byNoOther: true,
+    family: createLongListsFamily(withBug([`':' .. id .. ' '`, `''`])),
   },
   {
     name: 'Redis: a write counts without its WAIT',

@@ -17,6 +17,7 @@ export class RecordingBackend implements LockBackend {
   readonly records: RecordStore;
   readonly hasSessions: boolean;
   readonly acceptsLateRenewals: boolean;
+  readonly acceptsChains: boolean;
   readonly maxConcurrentAttempts?: number;
   /** Not recorded here, because `Reserver` records the calls that cause these requests. */
   readonly updateReservation?: NonNullable<LockBackend['updateReservation']>;
@@ -31,13 +32,15 @@ export class RecordingBackend implements LockBackend {
     this.records = delegate.records;
     this.hasSessions = delegate.hasSessions === true;
     this.acceptsLateRenewals = delegate.acceptsLateRenewals === true;
+    this.acceptsChains = delegate.acceptsChains === true;
     if (delegate.maxConcurrentAttempts !== undefined) this.maxConcurrentAttempts = delegate.maxConcurrentAttempts;
     if (delegate.updateReservation !== undefined) this.updateReservation = delegate.updateReservation.bind(delegate);
   }
 
   claim(request: ClaimRequest): BackendClaim {
     const { history, process } = this;
-    const { key, id: claim } = request;
+    const { key, id: claim, after } = request;
+    if (after !== undefined) history.record('chained', { claim, previous: after.id });
     const delegate = this.delegate.claim(request);
     return {
       attempt: (options) => this.call('attempt', request, () => delegate.attempt(options), options),

@@ -4,10 +4,10 @@ import { families } from '../../simulation/families/index.js';
 import { SEED } from '../seed.js';
 
 const SEED_COUNT = 1_000;
-/** The families with reservations run fewer seeds, because the other families cover the locks. */
-const SEED_COUNT_WITH_RESERVATIONS = 250;
+/** The families with reservations or long lists run fewer seeds, because the other families cover the locks. */
+const SMALL_SEED_COUNT = 250;
 
 describe.each(families)('simulation of $name', (family) => {
-  const count = family.reservations === undefined ? SEED_COUNT : SEED_COUNT_WITH_RESERVATIONS;
+  const count = family.reservations === undefined && !family.hasLongLists ? SEED_COUNT : SMALL_SEED_COUNT;
   testSeeds(family, SEED, SEED + count - 1);
 });

@@ -2,6 +2,7 @@ import type {
   MaybePromise,
   BackendClaim,
   ClaimRequest,
+  ClaimStatus,
   LockBackend,
   QueueEntry,
   ReservationRequest,
@@ -20,23 +21,27 @@ type Call = 'attempt' | 'renew' | 'withdraw' | 'updateReservation';
  */
 export type Fault = 'none' | Promise<void> | 'reply lost' | 'not sent' | 'hangs';
 
+const REFUSED: ClaimStatus = { held: false, ahead: 0, retryAfterMs: 1_000 };
+
 /** A real backend behind an unreliable network. Injects a fault into the calls that a test selects, and records all. */
 export class FaultyNetwork implements LockBackend {
   readonly name = 'memory';
   readonly calls: Call[] = [];
   /** Returns the fault to inject into a call, or 'none'. */
-  fault: (call: Call) => Fault = () => 'none';
+  fault: (call: Call, key: string) => Fault = () => 'none';
   /** Whether notifications arrive. */
   notifications = true;
   hasSessions = false;
   acceptsLateRenewals = false;
+  acceptsChains = false;
   /** Exists only if the real backend has reservations. */
   readonly updateReservation?: (request: ReservationRequest) => Promise<ReservationResponse>;
+  private readonly grantedIds = new Set<string>();
 
   constructor(private readonly delegate: LockBackend) {
     const update = delegate.updateReservation?.bind(delegate);
     if (update !== undefined)
-      this.updateReservation = (request) => this.send('updateReservation', () => update(request));
+      this.updateReservation = (request) => this.send('updateReservation', request.key, () => update(request));
   }
 
   /** The calls of records get no faults. */
@@ -45,11 +50,20 @@ export class FaultyNetwork implements LockBackend {
   }
 
   claim(request: ClaimRequest): BackendClaim {
+    const { after, id, key } = request;
     const claim = this.delegate.claim(request);
+    let attempts = 0;
+    const attempt: BackendClaim['attempt'] = (options) => {
+      attempts += 1;
+      if (attempts === 1 && after !== undefined && !this.grantedIds.has(after.id)) return REFUSED;
+      const status = claim.attempt(options);
+      if (this.acceptsChains && 'held' in status && status.held) this.grantedIds.add(id);
+      return status;
+    };
     return {
-      attempt: (options) => this.send('attempt', () => claim.attempt(options)),
-      renew: (leaseMs) => this.send('renew', () => claim.renew(leaseMs)),
-      withdraw: () => this.send('withdraw', () => claim.withdraw()),
+      attempt: (options) => this.send('attempt', key, () => attempt(options)),
+      renew: (leaseMs) => this.send('renew', key, () => claim.renew(leaseMs)),
+      withdraw: () => this.send('withdraw', key, () => claim.withdraw()),
       watch: (notify) => claim.watch!((status) => this.notifications && notify(status)),
     };
   }
@@ -70,9 +84,9 @@ export class FaultyNetwork implements LockBackend {
     return this.calls.filter((each) => each === call).length;
   }
 
-  private async send<T>(call: Call, execute: () => MaybePromise<T>): Promise<T> {
+  private async send<T>(call: Call, key: string, execute: () => MaybePromise<T>): Promise<T> {
     this.calls.push(call);
-    const fault = this.fault(call);
+    const fault = this.fault(call, key);
     if (fault === 'not sent') throw new Error('connection refused');
     const response = await execute();
     if (fault instanceof Promise) await fault;

@@ -35,6 +35,7 @@ export class FaultyBackend implements LockBackend {
   readonly name: string;
   readonly hasSessions: boolean;
   readonly acceptsLateRenewals: boolean;
+  readonly acceptsChains: boolean;
   /** The records of the wrapped backend. Their calls get no faults. */
   readonly records: RecordStore;
   /** Exists only if the wrapped backend has reservations. */
@@ -52,6 +53,7 @@ export class FaultyBackend implements LockBackend {
     this.name = backend.name;
     this.hasSessions = backend.hasSessions === true;
     this.acceptsLateRenewals = backend.acceptsLateRenewals === true;
+    this.acceptsChains = backend.acceptsChains === true;
     this.records = backend.records;
     this.plan = plan;
     this.clock = clock;

@@ -7,7 +7,7 @@ export function startRedisProxy(server: { readonly port: number }): Promise<TcpP
 
 /** Matches requests with a call that has one of the letters, as `calls.lua.ts` explains them. */
 export function matchCalls(letters: string): (request: Buffer) => boolean {
-  const verbs = new RegExp(`\\r\\n[jtJTrwp]*[${letters}][jtJTrwp]*\\r\\n`);
+  const verbs = new RegExp(`\\r\\n[jtxJTrwp]*[${letters}][jtxJTrwp]*\\r\\n`);
   return (request) => verbs.test(request.toString('latin1'));
 }
 

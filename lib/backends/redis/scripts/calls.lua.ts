@@ -10,7 +10,7 @@ import { RESERVATIONS_LUA } from './reservations.lua.js';
  *
  * ```text
  * KEYS[i]      the queue of the i-th call, or its record (g p), or the index of a group of records (n o)
- * KEYS[#KEYS]  the key with the last sequence issued in this bucket; passed only if the batch has one of j t J T a u
+ * KEYS[#KEYS]  the key with the last sequence issued in this bucket; passed only if the batch has one of j t x J T a u
  * ARGV[1]      the server time in µs after which attempts are rejected, because the client has timed out; or 0
  * ARGV[2]      the verbs of all calls, one letter each
  * ARGV[i+2]    the payload of the i-th call. See queue.lua.ts for <claim>. <name> is a claim without its description
@@ -18,6 +18,8 @@ import { RESERVATIONS_LUA } from './reservations.lua.js';
  * VERB            PAYLOAD                     WHAT IT DOES
  * j  join         <claim>                     adds the claim to the queue unless it is there, and restarts its lease
  * t  try          <claim>                     like join, but removes the claim if it does not get the key
+ * x  tryAfter     <id> <size> <claim><queue>  like try, with its replies, but refused unless the claim <id> is the thin
+ *                                             lock of <queue>. <size> is the length of <claim> in bytes
  * J  rejoin       <sequence>@<epoch> <claim>  like join, for all attempts after the first. <sequence> and <epoch> are
  *                                             those of the last 'waiting' reply, or 0 and empty. With an empty epoch,
  *                                             the claim gives up that sequence and gets a new one. An evicted claim
@@ -344,10 +346,25 @@ local function tryThinFastPath(queue, verb, payload)
   return nil, thinLock
 end
 
+-- Returns the claim of the verb x if it may try its key. The queue of a busy key stays as it is, but a repeated call
+-- has to find its own claim there.
+local function checkChain(queue, payload)
+  local id, size, rest = string.match(payload, '^([^ ]+) (%d+) (.*)$')
+  local claim, previousQueue = string.sub(rest, 1, tonumber(size)), string.sub(rest, tonumber(size) + 1, #rest)
+  if redis.call('PTTL', queue) == -2 then
+    return string.find(redis.call('MGET', previousQueue)[1] or '', ':' .. id .. ' ', 1, true) and claim
+  end
+  local thinLock = redis.call('MGET', queue)[1]
+  if thinLock then return string.find(thinLock, claim, 1, true) and claim end
+  return redis.call('ZSCORE', queue, claim) and claim
+end
+
 -- A Cluster has no thin locks: Redis creates no keys while a hash slot migrates, so a string could not be converted
 -- into a sorted set. Even a single claim is therefore stored in a sorted set.
 local runSlowPath
 local function runCall(queue, verb, payload)
+  if verb == 'x' then verb, payload = 't', checkChain(queue, payload) end
+  if not payload then return { 'refused', 0 } end
   local result, thinLock = nil, false
   if not CLUSTER then result, thinLock = tryThinFastPath(queue, verb, payload) end
   if result then return result end

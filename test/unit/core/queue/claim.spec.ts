@@ -14,6 +14,7 @@ const GRANT: ClaimStatus = { held: true, sequence: 1n, leaseMs: 10_000 };
 class RecordingClaim extends Claim {
   readonly events: string[] = [];
   protected readonly isInUse = true;
+  protected readonly isReached = true;
   protected readonly listener: ClaimListener<RecordingClaim> = {
     onGranted: () => this.events.push('onGranted'),
     onGrantDiscarded: () => this.events.push('onGrantDiscarded'),

@@ -1,0 +1,7 @@
+import { describe } from '@jest/globals';
+import { testSeeds } from './describe-simulation.js';
+import { families } from './families/index.js';
+
+describe.each(families.filter(({ hasLongLists }) => hasLongLists))('simulation of $name', (family) => {
+  testSeeds(family, 1, 30);
+});
