@@ -100,9 +100,10 @@ export class RedisBackend implements LockBackend {
     this.records = new RedisRecords(() => this.context.buckets[0]!, random);
   }
 
-  /** False on a Cluster, whose keys are in different hash slots. */
+  /** A Cluster has its keys in different hash slots. Before the subscription, a try could overtake the first key. */
   get acceptsChains(): boolean {
-    return !this.context.transport.isCluster;
+    const { buckets, transport } = this.context;
+    return !transport.isCluster && buckets.every(({ channel }) => channel.isSubscribed);
   }
 
   get warnings(): readonly string[] {

@@ -66,7 +66,7 @@ export interface LockBackend {
    */
   readonly acceptsLateRenewals?: boolean;
 
-  /** Whether the backend honors `ClaimRequest.after`, so that keys can share a round trip. Default: false. */
+  /** Whether the backend honors `ClaimRequest.after` now, so that keys can share a round trip. Default: false. */
   readonly acceptsChains?: boolean;
 
   /**

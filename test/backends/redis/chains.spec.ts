@@ -1,7 +1,7 @@
-import { describe, expect } from '@jest/globals';
+import { describe, expect, jest } from '@jest/globals';
 import { Cluster } from 'ioredis';
 import { createClient } from 'redis';
-import { it, untilWaiting } from '../../support/backends/test-redis.js';
+import { it, startSingleNodeCluster, untilWaiting } from '../../support/backends/test-redis.js';
 import { matchCalls } from '../../support/proxies/redis-proxy.js';
 import { until } from '../../support/time/until.js';
 
@@ -47,8 +47,19 @@ describe('lists of keys', () => {
   });
 
   it('are not chained on a Cluster', async (redis) => {
-    const client = new Cluster([{ host: '127.0.0.1', port: redis.server.port }], { lazyConnect: true });
-    expect(redis.backend({ client }).acceptsChains).toBe(false);
+    const { port } = await startSingleNodeCluster(redis);
+    const locks = redis.manager({ via: { client: new Cluster([{ host: '127.0.0.1', port }], { lazyConnect: true }) } });
+    // These keys reach every bucket.
+    const keys = Array.from({ length: 1_000 }, (_, index) => `k${index}`);
+    await Promise.all(keys.map((key) => locks.run(key, () => undefined)));
+    expect(locks.backend.acceptsChains).toBe(false);
+  });
+
+  it('send no try ahead of a first key that waits for the subscription', async (redis) => {
+    const locks = redis.manager();
+    const claim = jest.spyOn(locks.backend, 'claim');
+    await locks.run(['a', 'b', 'c'], () => undefined);
+    expect(claim.mock.calls.map(([{ after }]) => after?.key)).toEqual([undefined, undefined, 'b']);
   });
 });
 

@@ -57,6 +57,7 @@ describe.each(Object.entries(DRIVERS))('a chain with Sentinel and %s', (_name, c
     expect(await until('the primary responds', tryNext)).toMatchObject({ held: false });
     expect(await setUp.master.admin.keys('*:queue:*')).toEqual([]);
 
+    await until('the backend has subscribed', () => rival.backend.acceptsChains);
     const recorder = await CommandRecorder.start(setUp.master);
     redis.cleanups.push(() => recorder.stop());
     await rival.tryAcquire(KEYS);

@@ -17,7 +17,6 @@ export class RecordingBackend implements LockBackend {
   readonly records: RecordStore;
   readonly hasSessions: boolean;
   readonly acceptsLateRenewals: boolean;
-  readonly acceptsChains: boolean;
   readonly maxConcurrentAttempts?: number;
   /** Not recorded here, because `Reserver` records the calls that cause these requests. */
   readonly updateReservation?: NonNullable<LockBackend['updateReservation']>;
@@ -32,9 +31,12 @@ export class RecordingBackend implements LockBackend {
     this.records = delegate.records;
     this.hasSessions = delegate.hasSessions === true;
     this.acceptsLateRenewals = delegate.acceptsLateRenewals === true;
-    this.acceptsChains = delegate.acceptsChains === true;
     if (delegate.maxConcurrentAttempts !== undefined) this.maxConcurrentAttempts = delegate.maxConcurrentAttempts;
     if (delegate.updateReservation !== undefined) this.updateReservation = delegate.updateReservation.bind(delegate);
+  }
+
+  get acceptsChains(): boolean {
+    return this.delegate.acceptsChains === true;
   }
 
   claim(request: ClaimRequest): BackendClaim {

@@ -35,7 +35,6 @@ export class FaultyBackend implements LockBackend {
   readonly name: string;
   readonly hasSessions: boolean;
   readonly acceptsLateRenewals: boolean;
-  readonly acceptsChains: boolean;
   /** The records of the wrapped backend. Their calls get no faults. */
   readonly records: RecordStore;
   /** Exists only if the wrapped backend has reservations. */
@@ -53,7 +52,6 @@ export class FaultyBackend implements LockBackend {
     this.name = backend.name;
     this.hasSessions = backend.hasSessions === true;
     this.acceptsLateRenewals = backend.acceptsLateRenewals === true;
-    this.acceptsChains = backend.acceptsChains === true;
     this.records = backend.records;
     this.plan = plan;
     this.clock = clock;
@@ -67,6 +65,10 @@ export class FaultyBackend implements LockBackend {
   /** Returns the number of times that `method` has been called. */
   countCalls(method: FaultyCall['method']): number {
     return this.calls.filter((call) => call.method === method).length;
+  }
+
+  get acceptsChains(): boolean {
+    return this.backend.acceptsChains === true;
   }
 
   claim(request: ClaimRequest): BackendClaim {
