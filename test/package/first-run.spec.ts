@@ -1,11 +1,17 @@
 // test/compat/serial/fresh-clone.spec.ts runs the two commands of README themselves.
+import { execFileSync, spawnSync } from 'node:child_process';
 import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import { once } from 'node:events';
+import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
+import { tmpdir } from 'node:os';
+import { join, relative } from 'node:path';
 import { expect, it } from '@jest/globals';
 import { runLoadTest } from '../../demo/ticket-sale/load-test.js';
-import { describeMissing } from '../../tools/requirements.mjs';
+import { describeMissing, SETUP_FOLDER } from '../../tools/requirements.mjs';
+import { copyOfClone } from '../support/processes/installation.js';
+import { ROOT } from '../support/repository/source.js';
 
 it('the demo opens no more connections at once than the 128 that macOS queues', async () => {
   const server = createServer({ keepAliveTimeout: 600_000 }, (_request, response) => response.end());
@@ -33,4 +39,43 @@ it.each([
   ['win32', /do not run on Windows. Run them in WSL.$/],
 ] as const)('a missing server has a remedy for the system %s', (system, remedy) => {
   expect(describeMissing('Redis 7 or newer', system)).toMatch(remedy);
+});
+
+it('the set-up does not install the npm packages again after npm ci', () => {
+  const clone = copyOfClone();
+  rmSync(join(clone, relative(ROOT, SETUP_FOLDER)), { recursive: true });
+  // Without a PATH, it cannot run npm on the borrowed packages.
+  const options = { cwd: clone, env: { PATH: clone }, encoding: 'utf8' } as const;
+  const result = spawnSync(process.execPath, ['tools/setup.mjs', 'packages'], options);
+  rmSync(clone, { recursive: true });
+  expect(result).toMatchObject({ status: 0, stderr: '' });
+});
+
+// The programs only record their calls, because the real ones would change this machine.
+it.each([
+  [
+    'with systemd',
+    ['systemctl stop new.service', 'systemctl disable new.service', 'service new stop', 'update-rc.d new disable'],
+  ],
+  ['without systemd', ['service new stop', 'update-rc.d new disable']],
+])('the set-up turns off only the services that it has installed, %s, even if that fails', (_, commands) => {
+  const etc = mkdtempSync(join(tmpdir(), 'nestjs-locked-etc-'));
+  const [wants, log] = [join(etc, 'systemd/system/multi-user.target.wants'), join(etc, 'log')];
+  const getFiles = (name: string): string[] => [join(wants, `${name}.service`), join(etc, 'init.d', name)];
+  for (const folder of [wants, join(etc, 'init.d')]) mkdirSync(folder, { recursive: true });
+  for (const file of getFiles('old')) writeFileSync(file, '');
+  symlinkSync('/bin/rm', join(etc, 'rm'));
+  for (const [program = ''] of commands.map((command) => command.split(' ')))
+    writeFileSync(join(etc, program), `#!/bin/sh\necho ${program} "$@" >> "${log}"; exit 1`, { mode: 0o755 });
+  const script = `const [etc, ...files] = process.argv.slice(1);
+    const install = () => files.forEach((file) => fs.writeFileSync(file, ''));
+    import('./tools/system-services.mjs').then((tool) => tool.installWithoutServices(install, etc));`;
+  const args = ['--eval', script, etc, ...getFiles('new'), ...getFiles('dbus')];
+  try {
+    execFileSync(process.execPath, args, { cwd: ROOT, env: { PATH: etc } });
+    expect(readFileSync(log, 'utf8').trim().split('\n')).toEqual(commands);
+    expect(readdirSync(wants)).toEqual(['dbus.service', 'old.service']);
+  } finally {
+    rmSync(etc, { recursive: true });
+  }
 });
