@@ -39,7 +39,12 @@ export function linkedSources() {
   // The loop also visits what it adds.
   for (const path of paths) if (path.endsWith('.md')) for (const link of linksOf(path)) paths.add(link);
   const sources = [...paths].filter((path) => !path.startsWith('docs/') && path !== RENAMED['start.md']);
-  return sources.map((path) => ({ params: { path: path.replace(/\.md$/, '') }, content: pageOf(path) }));
+  return sources.map((path) => ({ params: { path: unhide(path).replace(/\.md$/, '') }, content: pageOf(path) }));
+}
+
+/** The upload to GitHub Pages leaves out names that begin with a dot, such as `.github`. */
+function unhide(path) {
+  return path.replace(/^\./, '');
 }
 
 function linksOf(page) {
@@ -52,7 +57,9 @@ export function siteLink(page, link) {
   const [path, hash = ''] = link.split(/(?=#)/);
   const target = posix.join(posix.dirname(fileOf(page)), path);
   const renamed = Object.entries(RENAMED).find(([, file]) => file === target)?.[0];
-  const url = target.startsWith('docs/') ? target.slice('docs/'.length) : SOURCE + target.replace(/(\.md)?$/, '.md');
+  const url = target.startsWith('docs/')
+    ? target.slice('docs/'.length)
+    : SOURCE + unhide(target).replace(/(\.md)?$/, '.md');
   return `/${renamed ?? url.replace(/\/README\.md$/, '/index.md')}${hash}`;
 }
 

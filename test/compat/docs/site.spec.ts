@@ -13,6 +13,8 @@ import { ROOT } from '../../support/repository/source.js';
 jest.setTimeout(240_000);
 
 const BUILD_MS = 600_000;
+/** GitHub Pages serves a site below the name of its repository. */
+const BASE = '/repository';
 const TYPES: Record<string, string> = { '.html': 'text/html', '.js': 'text/javascript', '.css': 'text/css' };
 /** The files that a fresh clone does not have. */
 const GENERATED = /(^|\/)(node_modules|dist(-\d+)?|coverage|\.git|\.temp)$|^docs\/public$/;
@@ -51,21 +53,21 @@ describe('the site of the documentation', () => {
 
   beforeAll(async () => {
     cpSync(ROOT, clone, { recursive: true, filter: (path) => !GENERATED.test(relative(ROOT, path)) });
-    const build = spawn('npm', ['run', 'docs'], { cwd: clone });
+    const build = spawn('npm', ['run', 'docs', '--', '--base', `${BASE}/`], { cwd: clone });
     const output: unknown[] = [];
     for (const stream of [build.stdout, build.stderr]) stream.on('data', (text) => output.push(text));
     const [status] = (await once(build, 'close')) as [number];
     // The build fails if a link of a page leads nowhere.
     expect([status, status === 0 ? '' : output.join('')]).toEqual([0, '']);
     server = createServer((request, response) => {
-      const [path] = request.url!.split('?');
-      const file = join(folder, path === '/' ? 'index.html' : decodeURI(path!));
-      if (!existsSync(file)) return response.writeHead(404).end();
+      const [path = ''] = request.url!.split('?');
+      const file = join(folder, decodeURI(path.slice(BASE.length)).replace(/\/$/, '/index.html'));
+      if (!path.startsWith(`${BASE}/`) || !existsSync(file)) return response.writeHead(404).end();
       const type = TYPES[extname(file)] ?? (extname(file) === '.svg' ? 'image/svg+xml' : 'application/octet-stream');
       return response.writeHead(200, { 'content-type': type }).end(readFileSync(file));
     });
     await once(server.listen(0, '127.0.0.1'), 'listening');
-    url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+    url = `http://127.0.0.1:${(server.address() as AddressInfo).port}${BASE}`;
   }, BUILD_MS);
   afterAll(() => {
     server?.close();
@@ -84,7 +86,7 @@ describe('the site of the documentation', () => {
 
   it.concurrent('shows code and the running simulation on the first screen, and leads to README', async () => {
     const { page, consoleProblems, close } = await open(1440, { reducedMotion: 'no-preference' });
-    await page.goto(url);
+    await page.goto(`${url}/`);
     const timeline = page.frameLocator('iframe').locator('#timeline');
     // The story pauses a process without a click.
     await timeline.locator('rect.paused').waitFor({ state: 'attached' });
@@ -138,6 +140,15 @@ describe('the site of the documentation', () => {
     await close();
   });
 
+  it('links only to files below its base path that GitHub Pages serves', () => {
+    const names = readdirSync(folder, { recursive: true, encoding: 'utf8' }).filter((name) => !/(^|\/)\./.test(name));
+    const served = new Set(names.map((name) => `${BASE}/${name}`));
+    const links = names
+      .filter((name) => name.endsWith('.html'))
+      .flatMap((name) => readFileSync(join(folder, name), 'utf8').match(/(?<= (href|src)=")\/[^"#?]*/g) ?? []);
+    expect([...new Set(links)].filter((link) => !served.has(link.replace(/\/$/, '/index.html')))).toEqual([]);
+  });
+
   it('shows each warning in a box', () => {
     for (const [path, text] of pages) {
       const boxes = readFileSync(join(folder, path), 'utf8').split('class="warning custom-block').length - 1;
@@ -189,7 +200,7 @@ describe('the site of the documentation', () => {
       await results.first().waitFor({ state: 'detached' });
       await page.getByRole('searchbox').fill(words);
       const link = await results.first().getAttribute('href');
-      expect([words, link!.split('#')[0]]).toEqual([words, path]);
+      expect([words, link!.split('#')[0]]).toEqual([words, BASE + path]);
     }
     await results.first().click();
     await page.getByRole('heading', { name: 'LockLostError' }).waitFor();
