@@ -14,6 +14,12 @@ export class ExportsController {
   async start(@Param('account', ParseIntPipe) account: number) {
     const result = await this.lockService.reserve(`export:${account}`, { ttlMs: 60 * 60_000 });
     if (!result.reserved) throw new ConflictException('An export is in progress');
-    await this.queue.add('export', { account, handle: result.reservation.handle });
+    const { handle } = result.reservation;
+    try {
+      await this.queue.add('export', { account, handle });
+    } catch (error) {
+      await this.lockService.releaseReservation(handle);
+      throw error;
+    }
   }
 }

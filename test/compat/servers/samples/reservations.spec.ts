@@ -249,6 +249,16 @@ describe('the recipe "Handing a lock to a BullMQ worker" with two replicas', () 
     expect(await startExport(second)).toBe(201);
   });
 
+  it('releases the reservation if the job cannot be added', async () => {
+    await restart(replicas, A, getEnv());
+    const { url } = replicas[A]!;
+    await queue.pause();
+    const lastId = await redis.admin.getset(queue.toKey('id'), 'not a number');
+    expect((await send('POST', `${url}/accounts/9/export`)).status).toBe(500);
+    await redis.admin.set(queue.toKey('id'), lastId ?? 0);
+    expect((await send('POST', `${url}/accounts/9/export`)).status).toBe(201);
+  });
+
   it('does not retry a job whose reservation has ended', async () => {
     const result = await observer.reserve('export:8', { ttlMs: 3_600_000 });
     if (!result.reserved) throw new Error('the key is not free');

@@ -18,8 +18,13 @@ export class ExportsService {
 
   async start(account: number): Promise<void> {
     const result = await this.locks.reserve(`export:${account}`, { ttlMs: 3_600_000 });
-    if (result.reserved) {
-      await this.queue.add({ account, handle: result.reservation.handle });
+    if (!result.reserved) return;
+    const { handle } = result.reservation;
+    try {
+      await this.queue.add({ account, handle });
+    } catch (error) {
+      await this.locks.releaseReservation(handle);
+      throw error;
     }
   }
 
