@@ -2,6 +2,7 @@ import 'reflect-metadata';
 import { Inject, Optional } from '@nestjs/common';
 import type { LockManager } from '../core/lock-manager.js';
 import { LockConfigError } from '../errors/lock-config.error.js';
+import { withDocsLink } from '../errors/messages.js';
 import { walkPrototypeChain } from '../interop/wrap-method.util.js';
 import { DEFAULT_MODULE_NAME } from '../lock.constants.js';
 import { getLockServiceToken } from '../lock.service.js';
@@ -40,10 +41,13 @@ export function injectLockService(
     const service = (instance as Instance)?.[property];
     if (service !== undefined) return MockSubstitute.resolve(service, operation);
     // The startup validation finds most other causes, so the advice for tests comes first.
+    const token = name === DEFAULT_MODULE_NAME ? 'LockService' : `getLockServiceToken('${name}')`;
+    const advice =
+      `In a test, add { provide: ${token}, useValue: new NoopLockService() } to the providers, or call ` +
+      `attachLockService() of nestjs-locked/testing. In an application, import ${formatModuleImport(name)}, and let ` +
+      'Nest create the instance, without useFactory.';
     throw new LockConfigError(
-      `${describeMissingService(operation, name)} In a test, call attachLockService(instance, new NoopLockService()) ` +
-        `of nestjs-locked/testing. In an application: ${getInjectionAdvice(name, prototype)} A constructor cannot call the ` +
-        'method: call it in onModuleInit.',
+      withDocsLink(`${describeMissingService(operation, name)} ${advice}`, 'missing-lock-service'),
     );
   };
 }

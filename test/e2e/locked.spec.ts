@@ -391,6 +391,7 @@ describe('a call without a lock service', () => {
     expect(error).toBeInstanceOf(LockConfigError);
     const { message } = error as Error;
     for (const part of ['Orders.ship', 'LockModule.forRoot()', 'useFactory', 'new']) expect(message).toContain(part);
+    expect(message.split(' ').length).toBeLessThanOrEqual(50);
     // Neither the method nor its key function runs.
     expect([keysMade, ran]).toEqual([0, 0]);
   });

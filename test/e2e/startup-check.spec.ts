@@ -164,8 +164,8 @@ describe('an instance of a class with @Locked', () => {
     expect(found[0]).toMatch(/providers: \[TheClass\].* locks\.run\(key, callback\)/);
   });
 
-  it('shows the same remedies at the first call if a factory creates it later, as for each tenant', async () => {
-    await expect(new Wallets().deposit()).rejects.toThrow(/providers: \[TheClass\].* locks\.run\(key, callback\)/);
+  it('links to the remedies at the first call if a factory creates it later, as for each tenant', async () => {
+    await expect(new Wallets().deposit()).rejects.toThrow('errors.md#missing-lock-service');
   });
 
   it('is accepted if Nest created it for a factory, or if a test replaced its locked methods', async () => {

@@ -15,7 +15,7 @@ import {
 const CONSEQUENCES = {
   settings: NO_INFO_CONSEQUENCE,
   wait: 'all locks fail',
-  script: 'locks fail, some only when processes compete',
+  script: 'locks fail, at the latest when two replicas want the same key',
   channel: 'every lock that may wait fails',
 } as const;
 type CheckName = keyof typeof CONSEQUENCES;

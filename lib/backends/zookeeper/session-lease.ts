@@ -10,6 +10,14 @@ const MAX_CONFIRMATION_AGE_RATIO = 7 / 16;
 export const HEARTBEATS_PER_TIMEOUT = 16;
 
 /**
+ * Returns for how long the session of a dead process can last, given its lease. A follower may report the last activity
+ * late, and the leader rounds the expiry up to its next tick, which is at most half a timeout.
+ */
+export function getMaxExpiryMs(leaseMs: number): number {
+  return (leaseMs / LEASE_RATIO) * (1 + FOLLOWER_REPORT_INTERVAL_RATIO + 1 / 2);
+}
+
+/**
  * Decides whether the locks of a session may be granted and renewed.
  *
  * The ZooKeeper leader expires a session after one session timeout without activity. A request to a follower does not

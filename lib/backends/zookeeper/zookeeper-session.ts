@@ -11,7 +11,6 @@ import type { ZooKeeperSettings } from './zookeeper.options.js';
 
 /** The fraction of the session timeout for which a withdrawal may have to wait behind other requests. */
 const WINDOW_PERIOD_RATIO = 1 / 16;
-const NO_CONNECTION = 'no connection to ZooKeeper';
 /** The ACL schemes that match a client without a login. */
 const ANONYMOUS_SCHEMES = ['world', 'ip'];
 const READ_PERMISSION = 1;
@@ -46,6 +45,8 @@ export class ZooKeeperSession {
   private readonly window: RequestWindow;
   private lease: SessionLease;
   private hasConnection = false;
+  /** Names the servers in errors. */
+  private readonly ensembleName: string;
   /** The error with which new requests are rejected. Set when the session is closing or has ended. */
   private closeReason: Error | undefined;
   private hasEnded = false;
@@ -92,6 +93,8 @@ export class ZooKeeperSession {
     address: string,
     driver: DriverHandle,
   ) {
+    const servers = settings.servers.map(({ host, port }) => `${host.includes(':') ? `[${host}]` : host}:${port}`);
+    this.ensembleName = `ZooKeeper at ${servers.join(',')}`;
     this.ended = new Promise((resolve) => (this.resolveEnded = resolve));
     this.lastLivenessCheckAt = dependencies.clock.now();
     // Until the session connects, use a placeholder that grants no leases, because the leader does not know the session
@@ -155,7 +158,7 @@ export class ZooKeeperSession {
     if (blockedMs >= lease.timeoutMs * MAX_IDLE_RATIO) {
       this.end(new Error(`the event loop was blocked for ${Math.round(blockedMs)} ms`), { immediately: true });
     } else if (lease.hasExpired) {
-      this.end(new Error(`ZooKeeper has not answered for ${lease.timeoutMs} ms`));
+      this.end(new Error(`${this.ensembleName} has not answered for ${lease.timeoutMs} ms`));
     } else if (this.closeReason === undefined && this.client.silentMs >= lease.timeoutMs) {
       this.endAfterLeases(new Error(`the ZooKeeper driver has delivered no response for ${lease.timeoutMs} ms`));
     }
@@ -303,11 +306,15 @@ export class ZooKeeperSession {
   }
 
   private waitForConnection(): Promise<void> {
-    return this.waitUntil(() => this.hasConnection || this.closeReason !== undefined, NO_CONNECTION);
+    return this.waitUntil(
+      () => this.hasConnection || this.closeReason !== undefined,
+      `no connection to ${this.ensembleName}`,
+    );
   }
 
   private assertConnected(): void {
-    if (!this.checkAlive() || !this.isConnected) throw this.closeReason ?? new Error(NO_CONNECTION);
+    if (!this.checkAlive() || !this.isConnected)
+      throw this.closeReason ?? new Error(`no connection to ${this.ensembleName}`);
   }
 
   /** Waits until the session is guaranteed to stay alive for another `leaseMs`. */

@@ -12,6 +12,7 @@ import { decodeNodeName, encodeNodeName, parseClaimData, parseQueue } from './no
 import { QueueReaper } from './queue-reaper.js';
 import { ServerList } from './server-list.js';
 import { type SessionDependencies, systemDependencies } from './session-dependencies.js';
+import { getMaxExpiryMs } from './session-lease.js';
 import { SessionPool } from './session-pool.js';
 import { ZooKeeperClaim, type ZooKeeperContext } from './zookeeper-claim.js';
 import { type NodeContent, splitIntoBatches } from './zookeeper-client.js';
@@ -107,8 +108,9 @@ export class ZooKeeperBackend implements LockBackend {
       for (const [index, { id, maxHolders }] of batch.entries()) {
         const node = nodes[index];
         if (node === undefined) continue;
-        // ZooKeeper does not expose the remaining time of a session, so report the full lease of the node's session.
-        const { leaseMs: leaseLeftMs = session.leaseMs, ...details } = parseClaimData(node.data);
+        // ZooKeeper does not expose the remaining time of a session, so report an upper bound.
+        const { leaseMs = session.leaseMs, ...details } = parseClaimData(node.data);
+        const leaseLeftMs = getMaxExpiryMs(leaseMs);
         const since = node.ctime.getTime();
         entries.push({ id, maxHolders, sequence: BigInt(node.czxid), leaseLeftMs, since, ...details });
       }

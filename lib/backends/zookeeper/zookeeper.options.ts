@@ -91,6 +91,12 @@ const OPTION_RULES: OptionRules<ZooKeeperBackendOptions> = {
 export function resolveOptions(options: ZooKeeperBackendOptions): ZooKeeperSettings {
   validateBackendOptions(options, OPTION_RULES, 'ZooKeeperBackend', 'connect');
   const { connect, sessionTimeoutMs = 10_000, root = DEFAULT_ZOOKEEPER_ROOT, auth } = options;
+  if (connect.includes('://')) {
+    throw new LockConfigError(
+      `ZooKeeperBackend: connect must not be a URL. Leave out the scheme, as in ${CONNECT_EXAMPLE}, and put a login ` +
+        'into auth. The driver supports no TLS.',
+    );
+  }
   const slash = connect.indexOf('/');
   const hosts = slash === -1 ? connect : connect.slice(0, slash);
   const chroot = slash === -1 || slash === connect.length - 1 ? undefined : connect.slice(slash);
@@ -105,7 +111,7 @@ export function resolveOptions(options: ZooKeeperBackendOptions): ZooKeeperSetti
 }
 
 function parseServer(text: string, index: number): ServerAddress {
-  const [, host = '', port = '2181'] = /^\s*(\[[\da-fA-F:.]+\]|[^\s:[\]]+)(?::(\d+))?\s*$/.exec(text) ?? [];
+  const [, host = '', port = '2181'] = /^\s*(\[[\da-fA-F:.]+\]|[^\s:@[\]]+)(?::(\d+))?\s*$/.exec(text) ?? [];
   if (host === '' || !(Number(port) >= 1 && Number(port) <= 65_535)) {
     // The message does not quote the text, because a connection string in URL style may contain a password.
     throw new LockConfigError(

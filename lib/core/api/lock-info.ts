@@ -20,7 +20,7 @@ export interface ClaimInfo {
    * `bigint`. Convert it with `BigInt()` before you compare it.
    */
   readonly fencingToken: string | undefined;
-  /** The remaining time of the claim's lease, in milliseconds. */
+  /** The remaining time of the claim's lease, in milliseconds. On ZooKeeper, it is an upper bound. */
   readonly leaseLeftMs: number;
   /** When the claim joined the queue, by the backend's clock. */
   readonly since: Date | undefined;

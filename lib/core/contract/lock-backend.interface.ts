@@ -375,7 +375,7 @@ export interface QueueEntry {
   /** Every holder has a sequence. A waiter has none if the backend assigns sequences only when it grants claims. */
   readonly sequence?: bigint;
   readonly ordinal?: number;
-  /** The remaining time of the lease, in milliseconds. */
+  /** The remaining time of the lease, in milliseconds. With `hasSessions`, it is the longest time to the expiry. */
   readonly leaseLeftMs: number;
   /** When the claim joined the queue, in milliseconds since 1970 on the backend's clock. */
   readonly since?: number;

@@ -21,10 +21,8 @@ export function assertCanReenter(lock: LockHandle, key: string, request: LockReq
   if (!reentrant) {
     throw new LockReentrancyError(
       key,
-      'The two calls could wait for each other for ever. On the inner call, set reentrant: true to run under the ' +
-        "lock that is already held, or reentrant: 'wait' for work that is not awaited, such as the listener of an " +
-        "event. If this call belongs to a different request, then a queue or pool has run it in the lock holder's " +
-        'async context. Wrap the task in AsyncResource.bind(task) before you enqueue it.',
+      "Set reentrant: true on the inner call if it is awaited, or reentrant: 'wait' if it is not. If a queue runs it " +
+        'for another request, wrap the task in AsyncResource.bind() instead.',
     );
   }
   if (request.maxHolders < lock.getMaxHolders(key)) {

@@ -1,5 +1,6 @@
 import type { OutgoingHttpHeaders, ServerResponse } from 'node:http';
-import { Get, Inject, Logger, type OnModuleInit, Param, Post, Req, Res, SetMetadata } from '@nestjs/common';
+import { json } from 'node:stream/consumers';
+import { BadRequestException, Get, Inject, Logger, type OnModuleInit, Param, Post, Req, Res } from '@nestjs/common';
 import { ModuleRef } from '@nestjs/core';
 import { isLockError } from '../../errors/is-lock-error.js';
 import { LockConfigError } from '../../errors/lock-config.error.js';
@@ -8,10 +9,15 @@ import type { LockScanner } from '../diagnostics/survey/lock-scanner.js';
 import { ASSETS } from './assets.js';
 import type { FrameworkRequest } from './guards/framework-request.interface.js';
 import { validateRequestOrigin } from './guards/validate-request-origin.js';
+import { ExcludeFromSwagger } from './interop/swagger.adapter.js';
+import { skipThrottlers } from './interop/throttler.adapter.js';
 import { LockDashboardService } from './lock-dashboard.service.js';
 
 /** An Express or Fastify response. */
 type FrameworkResponse = ServerResponse & { readonly raw?: ServerResponse; hijack?(): void };
+
+/** Enough for the longest key and the longest prefix, even if JSON escapes each character. */
+const MAX_BODY_BYTES = 16_384;
 
 const SECURITY_HEADERS: OutgoingHttpHeaders = {
   // Blocks inline code and resources from other origins. Also prevents clickjacking, because no other site may embed
@@ -41,7 +47,7 @@ export const HANDLER_NAMES = ['getPage', 'getFile', 'getState', 'release'] as co
  * cannot change them. The routes are not part of the API of the application, so the controller has metadata that
  * excludes them from `@nestjs/swagger` and `@nestjs/throttler`.
  */
-@SetMetadata('swagger/apiExcludeController', [true])
+@ExcludeFromSwagger()
 export class LockDashboardController implements OnModuleInit {
   private readonly logger = new Logger('LockDashboard');
 
@@ -50,14 +56,8 @@ export class LockDashboardController implements OnModuleInit {
     @Inject(ModuleRef) private readonly moduleRef: ModuleRef,
   ) {}
 
-  /**
-   * Exempts the controller from all throttlers. This cannot be done with a static decorator, because the metadata key
-   * contains the name of the throttler, and the application chooses these names.
-   */
   onModuleInit(): void {
-    for (const { name = 'default' } of getThrottlers(this.moduleRef)) {
-      SetMetadata(`THROTTLER:SKIP${name}`, true)(this.constructor);
-    }
+    skipThrottlers(this, this.moduleRef);
   }
 
   /**
@@ -82,7 +82,7 @@ export class LockDashboardController implements OnModuleInit {
   async getState(@Req() request: FrameworkRequest, @Res() response: FrameworkResponse): Promise<void> {
     const message = validateRequestOrigin(request.headers);
     if (message !== undefined) return sendJson(response, 403, { message });
-    const { prefix = '', key, service } = pickStringFields(request.body);
+    const { prefix = '', key, service } = pickStringFields(await readBody(request));
     sendJson(response, 200, await this.dashboardService.getState(prefix, key, service));
   }
 
@@ -90,7 +90,7 @@ export class LockDashboardController implements OnModuleInit {
   async release(@Req() request: FrameworkRequest, @Res() response: FrameworkResponse): Promise<void> {
     const message = validateRequestOrigin(request.headers);
     if (message !== undefined) return sendJson(response, 403, { message });
-    const { service, key, claim } = pickStringFields(request.body);
+    const { service, key, claim } = pickStringFields(await readBody(request));
     if (service === undefined || key === undefined || claim === undefined) {
       return sendJson(response, 400, { message: 'The body must have the strings service, key and claim.' });
     }
@@ -129,6 +129,22 @@ export class LockDashboardController implements OnModuleInit {
   }
 }
 
+/** Returns the parsed body, and reads it first if no parser has, as in an application with `bodyParser: false`. */
+async function readBody(request: FrameworkRequest): Promise<unknown> {
+  const { body, headers, readable } = request;
+  const length = headers['transfer-encoding'] === undefined ? Number(headers['content-length'] ?? 0) : Infinity;
+  try {
+    if (typeof body === 'string' || Buffer.isBuffer(body)) return JSON.parse(body.toString());
+    // A parser of Express 4 sets an empty body even if it leaves the request unread.
+    const isParsed = readable ? Object.keys(body ?? {}).length > 0 : body !== undefined;
+    if (isParsed || length === 0) return body;
+    if (readable && length <= MAX_BODY_BYTES) return await json(request);
+  } catch {
+    // The message below covers invalid JSON too.
+  }
+  throw new BadRequestException('The lock dashboard cannot read this body. Give its routes a JSON body parser.');
+}
+
 /** Returns the properties of a request body whose values are strings. */
 function pickStringFields(body: unknown): Readonly<Record<string, string | undefined>> {
   return Object.fromEntries(Object.entries(body ?? {}).filter(([, value]) => typeof value === 'string'));
@@ -152,20 +168,4 @@ function send(response: FrameworkResponse, status: number, contentType: string, 
 
 function sendJson(response: FrameworkResponse, status: number, body: object): void {
   send(response, status, 'application/json; charset=utf-8', JSON.stringify(body));
-}
-
-type Throttlers = readonly { readonly name?: string }[];
-
-/**
- * Returns the throttlers of the `ThrottlerModule`, or an empty array if the application does not import that module.
- */
-function getThrottlers(moduleRef: ModuleRef): Throttlers {
-  try {
-    const options: Throttlers | { readonly throttlers: Throttlers } = moduleRef.get('THROTTLER:MODULE_OPTIONS', {
-      strict: false,
-    });
-    return 'throttlers' in options ? options.throttlers : options;
-  } catch {
-    return [];
-  }
 }

@@ -1,4 +1,3 @@
-import { channel } from 'node:diagnostics_channel';
 import { Logger } from '@nestjs/common';
 import { INTERNALS } from '../../core/api/internals.js';
 import type { LockEvent } from '../../core/api/lock-event.interface.js';
@@ -25,17 +24,14 @@ const REFUSAL_SCAN_INTERVAL_MS = 30_000;
 /** The maximum number of keys whose first refusal is remembered. */
 const MAX_REFUSED_KEYS = 1_000;
 
-/** Receives each finding that is logged, together with the name of its lock service. */
-const findingChannel = channel('nestjs-locked:finding');
-
 /**
- * Logs the findings of a scanner, except notices and those about jobs, and publishes the logged findings on the
- * diagnostics channel `nestjs-locked:finding`. Also starts a scan when a caller in this process times out after a long
- * wait or loses a lock, or when a key is refused again and again, even if nobody has the dashboard open. Apart from
- * these scans, this function sends no requests to the backend. One replica scans at a time, and logs for all.
+ * Logs the findings of a scanner, except notices and those about jobs. Also starts a scan when a caller in this process
+ * times out after a long wait or loses a lock, or when a key is refused again and again, even if nobody has the
+ * dashboard open. Apart from these scans, this function sends no requests to the backend. One replica scans at a time,
+ * and logs for all.
  */
 export function logFindings(scanner: LockScanner): void {
-  const { locks, name: service } = scanner;
+  const { locks } = scanner;
   const logger = new Logger('LockDashboard');
   const loggedAtById = new Map<string, number>();
   const isRepeatedRefusal = createRefusalDetector();
@@ -80,12 +76,10 @@ export function logFindings(scanner: LockScanner): void {
     if (locks.isClosing) return;
     const now = performance.now();
     for (const [id, loggedAt] of loggedAtById) if (now - loggedAt >= REPEAT_INTERVAL_MS) loggedAtById.delete(id);
-    for (const finding of findings.slice(0, MAX_LOGGED_FINDINGS)) {
-      const { id, job, remedy, sentence, severity } = finding;
+    for (const { id, job, remedy, sentence, severity } of findings.slice(0, MAX_LOGGED_FINDINGS)) {
       if (loggedAtById.has(id) || job !== undefined || severity === 'notice') continue;
       loggedAtById.set(id, now);
       logger.warn(`${sentence} ${remedy}`);
-      findingChannel.publish({ service, ...finding });
     }
   }
 }

@@ -9,6 +9,7 @@ import {
   buildProcessRows,
   buildQueueView,
   compareKeyRows,
+  compareProcessRows,
   buildVerdict,
 } from '../diagnostics/survey/views.js';
 
@@ -40,7 +41,7 @@ export function buildViewModel(
     services: scanners.map(({ name }) => name),
     figures: buildFigures(scanners),
     operations: buildOperationRows(scanners),
-    processes: scanners.flatMap(buildProcessRows),
+    processes: scanners.flatMap(buildProcessRows).toSorted(compareProcessRows),
     now: Date.now(),
     keys: {
       matching: matches.reduce((sum, { matching }) => sum + matching, 0),

@@ -5,7 +5,7 @@ import type { Lock } from '../../core/api/lock.interface.js';
 import { lockContextStorage } from '../../core/handles/lock-context.js';
 import { isLockError } from '../../errors/is-lock-error.js';
 import { LockConfigError } from '../../errors/lock-config.error.js';
-import { quote } from '../../errors/messages.js';
+import { quote, withDocsLink } from '../../errors/messages.js';
 import { isName, type OptionRule, type OptionRules, validateOptions } from '../../utils/validate-options.js';
 import { isMongoSession } from './clients/recognize-mongodb.js';
 import { recognizeSqlClient } from './clients/recognize-sql-client.js';
@@ -111,13 +111,11 @@ async function fenceTransaction(lock: Lock, transaction: object, options: AnyFen
     return fenceSqlTransaction(lock, client, options);
   }
   if (lock[INTERNALS].isFromTestDouble) return;
-  throw new LockConfigError(
-    'fence() does not recognize this transaction. Pass the transaction object (not a repository) of TypeORM, Prisma ' +
-      '6 or 7, Prisma 8 on PostgreSQL, Drizzle on PostgreSQL or MySQL, Kysely, Knex, MikroORM, pg or mysql2, or a ' +
-      'session of MongoDB. With another SQL client, write fence({ dialect, query }). To pass a mock in a test, take ' +
-      'the lock from TestingBackend or NoopLockService.',
-    lock.key,
-  );
+  const message =
+    'fence() does not recognize this transaction. Pass the transaction object of your ORM, and not a repository. ' +
+    'With another SQL client, write fence({ dialect, query }). To pass a mock in a test, use TestingBackend or ' +
+    'NoopLockService.';
+  throw new LockConfigError(withDocsLink(message, 'errors-of-fence'), lock.key);
 }
 
 function assertFenceable(lock: Lock): void {

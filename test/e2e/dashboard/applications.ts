@@ -35,16 +35,20 @@ export interface RunningApp {
 interface StartOptions {
   readonly platform?: keyof typeof PLATFORMS;
   readonly trustProxy?: boolean;
+  readonly bodyParser?: boolean;
   readonly prepare?: (app: INestApplication) => unknown;
 }
 
 /** Starts an application on the loopback interface. It is closed after the test. */
 export async function startApp(
   metadata: ModuleMetadata,
-  { platform = 'Express', trustProxy, prepare }: StartOptions = {},
+  { platform = 'Express', trustProxy, bodyParser = true, prepare }: StartOptions = {},
 ): Promise<RunningApp> {
   const module = await Test.createTestingModule(metadata).setLogger(new LogCollector()).compile();
-  const app = module.createNestApplication(PLATFORMS[platform](true, trustProxy), { forceCloseConnections: true });
+  const app = module.createNestApplication(PLATFORMS[platform](true, trustProxy), {
+    forceCloseConnections: true,
+    bodyParser,
+  });
   prepare?.(app);
   await app.listen(0, '127.0.0.1');
   openApps.add(app);

@@ -11,6 +11,7 @@ import {
   VersioningType,
 } from '@nestjs/common';
 import { REQUEST } from '@nestjs/core';
+import type { NestExpressApplication } from '@nestjs/platform-express';
 import { Test } from '@nestjs/testing';
 import { LockConfigError, LockModule, LockService } from 'nestjs-locked';
 import { basicAuth, type BasicAuthOptions, LockDashboardModule } from 'nestjs-locked/dashboard';
@@ -65,7 +66,29 @@ async function get(url: string, headers: OutgoingHttpHeaders): Promise<[status: 
   return [response.statusCode!, (await response.toArray()).join('')];
 }
 
+it.each(['raw', 'text'] as const)('the filter works behind a %s body parser', async (parser) => {
+  const imports = [LockModule.forRoot(), LockDashboardModule.forRoot({ insecure: true })];
+  const prepare = (app: unknown) => (app as NestExpressApplication).useBodyParser(parser, { type: '*/*' });
+  const { app, url } = await startApp({ imports }, { bodyParser: false, prepare });
+  await app.get(LockService).acquire(['a', 'b']);
+  const response = await post(`${url}/locks/state`, { prefix: 'a' });
+  expect(await response.json()).toMatchObject({ state: { keys: { rows: [{ key: 'a' }] } } });
+});
+
 describe.each(Object.keys(PLATFORMS) as (keyof typeof PLATFORMS)[])('the page on %s', (platform) => {
+  it('filters, selects and frees a key in an application without a body parser', async () => {
+    const imports = [LockModule.forRoot(), LockDashboardModule.forRoot({ insecure: true })];
+    const { app, url } = await startApp({ imports }, { platform, bodyParser: false });
+    const locks = app.get(LockService);
+    await locks.acquire(['a', 'b']);
+    const state = { keys: { rows: [{ key: 'a' }] }, queue: { key: 'a' } };
+    expect(await (await post(`${url}/locks/state`, { prefix: 'a', key: 'a' })).json()).toMatchObject({ state });
+    const claim = (await locks.inspect('a')).holders[0]?.claim;
+    expect(await (await post(`${url}/locks/release`, { ...RELEASE, claim })).json()).toEqual({ released: true });
+    const { status } = await post(`${url}/locks/state`, { prefix: 'a'.repeat(20_000) });
+    expect(status).toBe(platform === 'Express' ? 400 : 200);
+  });
+
   it('loads all files from below its path, and blocks others with its content security policy', async () => {
     const { url } = await startApp(
       { imports: [LockModule.forRoot(), LockDashboardModule.forRoot({ insecure: true })] },

@@ -53,7 +53,17 @@ function createKey(
     token: '48213',
     ...rest,
   };
-  return { service, key, isHanging: false, waiters: 0, refused: 0, holder, holderCount: 1, isShared: false };
+  return {
+    service,
+    key,
+    isHanging: false,
+    waiters: 0,
+    refused: 0,
+    timedOut: 0,
+    holder,
+    holderCount: 1,
+    isShared: false,
+  };
 }
 
 /** @param outcomes The first letter of the outcome of each run, oldest first. */
@@ -109,7 +119,14 @@ export const CALM: ViewModel = {
     lost: createFigure('0'),
     failed: createFigure('0'),
   },
-  operations: [createOperation('Stock.reserve', { ran: 872, busy: 21 }), createOperation('Orders.pay', { ran: 612 })],
+  operations: [
+    createOperation('Stock.reserve', { ran: 872, busy: 21 }),
+    createOperation('Orders.pay', { ran: 611 }),
+    {
+      ...createOperation('Carts.expire (tick)', { ran: 1 }),
+      description: 'the lock that keeps each scheduled run on one replica',
+    },
+  ],
   keys: { matching: 4, isTruncated: false, rows: calmKeys },
   jobs: {
     total: 3,
@@ -124,13 +141,14 @@ const hangingKey: KeyRow = {
   isHanging: true,
   waiters: 3,
   refused: 291,
+  timedOut: 291,
 };
 const exportError = 'Error [ECONNREFUSED]';
 
 export const TROUBLED: ViewModel = {
   ...CALM,
   state: 'warning',
-  headline: '2 problems. The worst: long hold (`order:4711`).',
+  headline: '2 problems: long hold (`order:4711`), and 1 more.',
   findings: [
     {
       service,
@@ -188,7 +206,7 @@ export const TROUBLED: ViewModel = {
 export const CROWDED: ViewModel = {
   ...TROUBLED,
   state: 'critical',
-  headline: '4 problems. The worst: silent process (`mail:outbox`).',
+  headline: '4 problems: silent process (`mail:outbox`), and 3 more.',
   findings: [
     {
       service,

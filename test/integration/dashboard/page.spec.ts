@@ -310,7 +310,7 @@ describe('the page', () => {
       `${'shop-7d9f8b6c5d-'.repeat(4)} (pid 1234567) is silent, and holds 40 keys`,
     ];
     const findings = TROUBLED.findings.map((finding, index) => ({ ...finding, title: titles[index] ?? '' }));
-    const state = { ...TROUBLED, headline: `2 problems. The worst: long hold (\`${key}\`).`, findings };
+    const state = { ...TROUBLED, headline: `2 problems: long hold (\`${key}\`), and 1 more.`, findings };
     const { page, close } = await show(() => state, { viewport: { width: 1280, height: 800 } });
     for (const finding of await page.locator('.finding').all()) {
       expect((await finding.boundingBox())?.height).toBeLessThan(42);
@@ -330,7 +330,7 @@ describe('the page', () => {
       expect(await remedy.isVisible()).toBe(false);
       await page.locator('.finding summary').filter({ hasText: 'Invoices.export' }).press('Enter');
       state = { ...TROUBLED, findings: TROUBLED.findings.toReversed() };
-      await page.getByText('2 problems.').waitFor();
+      await page.getByText('2 problems:').waitFor();
       expect(await remedy.isVisible()).toBe(true);
       expect(await page.locator('details[open]').count()).toBe(1);
       expect(await page.locator('summary:focus').textContent()).toContain('Invoices.export');

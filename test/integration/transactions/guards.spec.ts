@@ -287,7 +287,7 @@ describe.each([
       await locks.run(key, fenceSilently);
       const commit = await hangInOtherReplica(database, key);
       await expect(locks.run(key, () => write(database, key)).finally(commit)).rejects.toThrow(
-        /this lock.*earlier holder/,
+        /another transaction.*earlier holder/,
       );
     },
   );

@@ -66,7 +66,7 @@ const CASES = {
     assert.ok(paused.held, 'Only the database knows that the holder is late');
     await assert.rejects(
       runFenced(a, () => a.deposit(id), paused),
-      { ...FENCED, message: /two lock namespaces/ },
+      { ...FENCED, message: /comes from another backend/ },
     );
     await paused.release();
     assert.equal(await a.readCommitted(id), 1);

@@ -27,7 +27,7 @@ export const inspectCommand: Command<InspectOutput> = {
             claim.token ?? NO_VALUE,
           ],
         }));
-        if (rows.length > 0) output.printTable(['CLAIM', 'STATE', 'CALLER', 'FOR', 'LEASE LEFT', 'TOKEN'], rows);
+        if (rows.length > 0) output.printTable(['CLAIM', 'STATE', 'CALLER', 'FOR', 'EXPIRES WITHIN', 'TOKEN'], rows);
         output.printLine(summary);
       },
     };

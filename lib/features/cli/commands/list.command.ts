@@ -31,20 +31,22 @@ export const listCommand: Command<ListOutput> = {
       exitCode: getListingExitCode(gaps),
       json: { locks: rows.map((row) => toLockOutput(row, scanner)), lockCount: matching, gaps: gaps.map(toGapOutput) },
       print(output) {
-        const tableRows = rows.map(({ key, holder, holderCount, isShared, waiters, refused, severity }) => ({
+        const tableRows = rows.map(({ key, holder, holderCount, isShared, waiters, refused, timedOut, severity }) => ({
           cells: [
             key,
             holder === undefined ? NO_VALUE : formatCallerView(holder),
             formatAge(holder?.durationMs),
             holder === undefined ? NO_VALUE : `${holderCount}${isShared ? '+' : ''}`,
             String(waiters),
-            String(refused),
+            String(refused - timedOut),
+            String(timedOut),
             severity ?? NO_VALUE,
           ],
           color: getSeverityColor(severity),
         }));
         if (rows.length === 0) output.printLine('No locked key was found.');
-        else output.printTable(['KEY', 'HELD BY', 'FOR', 'HOLDERS', 'WAITING', 'REFUSED', 'FINDING'], tableRows);
+        else
+          output.printTable(['KEY', 'HELD BY', 'FOR', 'HOLDERS', 'WAITING', 'BUSY', 'TIMED OUT', 'FINDING'], tableRows);
         if (matching > rows.length) {
           output.printLine(`${formatCount(matching - rows.length, 'more key')}. Raise --limit to see more.`);
         }

@@ -21,7 +21,7 @@ const HEADINGS: Record<Outcome, string> = {
   busy: 'BUSY',
   timedOut: 'TIMED OUT',
   lost: 'LOST',
-  failed: 'FAILED',
+  failed: 'LOCK FAILED',
 };
 
 export const statusCommand: Command<StatusOutput> = {
@@ -76,6 +76,9 @@ function printOperations(output: Output, operations: readonly OperationRow[]): v
       color: getSeverityColor(severity),
     })),
   );
+  const described = operations.find(({ description }) => description !== undefined);
+  if (described !== undefined)
+    output.printLine(`A row such as "${described.operation}" counts ${described.description}.`);
 }
 
 function toFindingOutput({

@@ -22,7 +22,7 @@ const OUTCOMES = [
   ['busy', 'Busy'],
   ['timedOut', 'Timed out'],
   ['lost', 'Lost'],
-  ['failed', 'Failed'],
+  ['failed', 'Lock failed'],
 ];
 
 const CIRCLE = 'M12 2.5a9.5 9.5 0 1 0 0 19a9.5 9.5 0 0 0 0-19z';
@@ -273,10 +273,14 @@ function buildSentence(sentence) {
 function buildOperationsTable(rows) {
   if (rows.length === 0) return createEmptyText('No call was reported.');
   /** @param {OperationRow} row */
-  const buildName = ({ operation, service, severity }) =>
+  const buildName = ({ description, operation, service, severity }) =>
     createName(
       severity,
-      createElement('span', { class: 'key', title: escapeInvisible(operation) }, escapeInvisible(operation)),
+      span(
+        'lines',
+        createElement('span', { class: 'key', title: escapeInvisible(operation) }, escapeInvisible(operation)),
+        description === undefined ? '' : span('detail', description),
+      ),
       formatServiceSuffix(service),
     );
   return createTable(rows, ({ operation, service }) => JSON.stringify([service, operation]), [
@@ -332,7 +336,7 @@ function canFree({ claims, staleMs }, caller) {
 /** @param {CallerView} caller */
 function formatLease({ isHolder, leaseLeftMs, reservation }) {
   const hasLease = isHolder && reservation === undefined && leaseLeftMs !== null;
-  return hasLease ? `free in ${formatDuration(leaseLeftMs)} if its process is dead` : '';
+  return hasLease ? `free within ${formatDuration(leaseLeftMs)} if its process is dead` : '';
 }
 
 /** @param {ViewModel['keys']} keys */
@@ -358,7 +362,12 @@ function buildKeysTable(rows) {
     ['Held by', 'plain wide', ({ holder }) => (holder === undefined ? '' : span('', ...buildCaller(holder)))],
     ['For', 'number', ({ holder }) => formatDuration(holder?.durationMs)],
     ['Waiting', 'number', ({ waiters }) => (waiters === 0 ? '' : formatCount(waiters, 'caller'))],
-    ['Refused', 'number', ({ refused }) => (refused === 0 ? '' : formatCount(refused, 'call'))],
+    [
+      'Busy',
+      'number',
+      ({ refused, timedOut }) => (refused === timedOut ? '' : formatCount(refused - timedOut, 'call')),
+    ],
+    ['Timed out', 'number', ({ timedOut }) => (timedOut === 0 ? '' : formatCount(timedOut, 'call'))],
     ['Action', 'action', (row) => (row.holder?.canRelease ? createReleaseButton(row, row.holder.claim) : '')],
   ]);
 }

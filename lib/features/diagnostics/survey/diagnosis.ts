@@ -27,6 +27,7 @@ import type { Finding, Severity } from './survey.interface.js';
 /**
  * A warning needs a harm, such as calls that have failed, and a duration alone is a notice until it has lasted for
  * minutes. Within one severity, the findings are shown in this order, so a cause comes before its effects.
+ * `compareFindings` has the exception.
  */
 const RULES: readonly Rule[] = [
   detectUnavailableBackend,
@@ -60,6 +61,13 @@ export function compareSeverity(
   return SEVERITIES.indexOf(a.severity) - SEVERITIES.indexOf(b.severity);
 }
 
+/** Within one severity, what a crash has left behind comes last, because no call is known to fail for it now. */
+export function compareFindings(a: Finding, b: Finding): number {
+  const isAftermath = ({ keys, kind }: Finding): boolean =>
+    kind === 'crashed-run' || (kind === 'silent-process' && keys.length === 0);
+  return compareSeverity(a, b) || Number(isAftermath(a)) - Number(isAftermath(b));
+}
+
 /**
  * Returns the problems of a lock service, most urgent first. A finding is omitted if earlier findings about keys
  * already cover all of its keys, unless it is about a job.
@@ -73,7 +81,7 @@ export function diagnose(snapshot: Snapshot): readonly Finding[] {
       isExplainedByKeys,
       finding: createFinding(problem, current.now),
     }))
-    .toSorted((a, b) => compareSeverity(a.finding, b.finding))
+    .toSorted((a, b) => compareFindings(a.finding, b.finding))
     .flatMap(({ finding, isExplainedByKeys }) => {
       const { job, keys, operation } = finding;
       const isCovered = job === undefined && keys.length > 0 && keys.every((key) => coveredKeys.has(key));

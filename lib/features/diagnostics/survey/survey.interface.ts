@@ -9,7 +9,7 @@ import type { ProcessReport, ProcessState } from '../reports/process-report.js';
 /** How urgent a finding is. A notice is about a problem that is over, or that needs no action now. */
 export type Severity = 'critical' | 'warning' | 'notice';
 
-/** A problem that is shown to an operator. Also published on the channel `nestjs-locked:finding`. */
+/** A problem that is shown to an operator. */
 export interface Finding {
   /** The kind and the subject of the problem. It stays the same for as long as the problem lasts. */
   readonly id: string;
@@ -75,6 +75,8 @@ export interface Perishable {
 export interface OperationRow extends Perishable {
   readonly service: string;
   readonly operation: string;
+  /** Explains an operation that is no method of the application. */
+  readonly description?: string | undefined;
   readonly severity?: Severity | undefined;
   readonly totals: Readonly<Record<Outcome, number>>;
 }
@@ -114,6 +116,8 @@ export interface KeyRow extends Perishable, HolderCount {
   readonly waiters: number;
   /** The number of calls that were refused in the current series of refusals. */
   readonly refused: number;
+  /** How many of them have timed out. The others count as busy. */
+  readonly timedOut: number;
   /** The first holder. Undefined if the key has not been read yet, or is free. */
   readonly holder?: CallerView | undefined;
 }

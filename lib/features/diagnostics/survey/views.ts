@@ -8,10 +8,11 @@ import {
   FAILURE_OUTCOMES,
   mapOutcomes,
   sum,
+  TICK_SUFFIX,
 } from '../reports/operation-report.js';
 import { type ProcessSnapshot, UNSENT_VERSION } from '../reports/process-report.js';
 import { type CachedQueue, summarizeHolders, isFree } from './cached-queue.js';
-import { compareSeverity } from './diagnosis.js';
+import { compareFindings, compareSeverity } from './diagnosis.js';
 import { capitalize, formatAsCode, formatCount, formatHolderCount, formatProcessName } from './format.js';
 import { isOverdue, type JobSnapshot } from './job-runs.js';
 import { findByPrefix } from './key-list.js';
@@ -33,13 +34,14 @@ import type {
 
 const MAX_CLAIMS = 20;
 const MAX_RUNS = 20;
+const TICK_DESCRIPTION = 'the lock that keeps each scheduled run on one replica';
 const OUTCOMES = Object.keys(TRAIL_LETTERS) as readonly TickOutcome[];
 
 /** Sums up the findings and the gaps of all lock services. */
 export function buildVerdict(scanners: readonly LockScanner[]): Verdict {
   const findings = scanners
     .flatMap(({ findings: ownFindings, name }) => ownFindings.map((finding) => ({ ...finding, service: name })))
-    .toSorted(compareSeverity);
+    .toSorted(compareFindings);
   const gaps = scanners.flatMap(({ gaps: ownGaps, name }) =>
     ownGaps.map((gap) => (scanners.length > 1 ? { ...gap, sentence: `Service ${name}: ${gap.sentence}` } : gap)),
   );
@@ -48,8 +50,8 @@ export function buildVerdict(scanners: readonly LockScanner[]): Verdict {
     const state = worst.severity === 'critical' ? 'critical' : 'warning';
     const subject = worst.job ?? worst.operation ?? worst.keys[0];
     const title = `${worst.kind.replaceAll('-', ' ')}${subject === undefined ? '' : ` (${formatAsCode(subject)})`}`;
-    const countText = others.length === 0 ? '1 problem:' : `${formatCount(others.length + 1, 'problem')}. The worst:`;
-    return { state, headline: `${countText} ${title}.`, findings, gaps };
+    const othersText = others.length === 0 ? '' : `, and ${others.length} more`;
+    return { state, headline: `${formatCount(others.length + 1, 'problem')}: ${title}${othersText}.`, findings, gaps };
   }
   // A notice may count refused calls, and a forced release counts as a lost lock. The headline must not deny either.
   const isCalm = findings.length === 0 && !scanners.some(hasFailedCalls);
@@ -95,6 +97,7 @@ export function buildOperationRows(scanners: readonly LockScanner[]): OperationR
     .map(({ name, scanner, severity, totals }) => ({
       service: scanner.name,
       operation: name,
+      description: name.endsWith(TICK_SUFFIX) ? TICK_DESCRIPTION : undefined,
       severity,
       totals,
       staleMs: scanner.getStaleMs(),
@@ -133,6 +136,12 @@ export function buildProcessRows(scanner: LockScanner): ProcessRow[] {
       staleMs: report.recordVersion === UNSENT_VERSION ? undefined : scanner.getStaleMs(),
     };
   });
+}
+
+/** Sorts the live processes before those that are silent or have stopped. */
+export function compareProcessRows(a: ProcessRow, b: ProcessRow): number {
+  const isGone = ({ state }: ProcessRow): boolean => state === 'silent' || state === 'stopped';
+  return Number(isGone(a)) - Number(isGone(b));
 }
 
 /** Returns one row for each job, sorted by severity and name. */
@@ -224,6 +233,7 @@ function buildKeyRow(scanner: LockScanner, key: string, queue = scanner.queues.g
     // The queue of a selected key is newer than the snapshot.
     waiters: isFree(queue) ? 0 : Math.max(countWaiters(key, scanner.snapshot), queue?.waiters.length ?? 0),
     refused: scanner.refusalsByKey.get(key)?.count ?? 0,
+    timedOut: scanner.refusalsByKey.get(key)?.timeoutCount ?? 0,
     holder: queue?.holders[0] && buildCallerView(scanner, queue, queue.holders[0]),
     staleMs: scanner.getStaleMs(queue?.readAt),
   };

@@ -1,13 +1,9 @@
-import { tracingChannel } from 'node:diagnostics_channel';
 import { context, type Context, type Span, SpanStatusCode, trace as tracing, type Tracer } from '@opentelemetry/api';
 import { INTERNALS } from '../../../core/api/internals.js';
 import type { Lock } from '../../../core/api/lock.interface.js';
-import type { LockTrace } from '../../../core/runtime/tracing.js';
-import { type AttributeFactory, getErrorType, INSTRUMENTATION_NAME } from './attributes.js';
+import { acquireChannel, holdChannel, type LockTrace } from '../../../core/runtime/tracing.js';
+import { type AttributeFactory, getErrorType } from './attributes.js';
 import { safeSubscribe, runSafely } from './safe-subscribe.js';
-
-const acquireChannel = tracingChannel<Context, LockTrace>(`${INSTRUMENTATION_NAME}:acquire`);
-const holdChannel = tracingChannel<Context, LockTrace>(`${INSTRUMENTATION_NAME}:hold`);
 
 /**
  * Creates two spans for each lock, both as children of the caller's active span, until `stopSignal` aborts.

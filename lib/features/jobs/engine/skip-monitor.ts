@@ -65,11 +65,10 @@ export class SkipMonitor {
       error: undefined,
     });
     const tickText = plannedAt === undefined ? '' : ` of ${plannedAt.toISOString()}`;
-    const earlierRunText = since === undefined ? 'an earlier run' : `the run of ${new Date(since).toISOString()}`;
     const applicationText = processInfo?.application === undefined ? '' : ` in ${processInfo.application}`;
     const locationText = processInfo === undefined ? '' : ` at ${processInfo.host} (pid ${processInfo.pid})`;
     const durationText = ranMs ? `, for ${formatDuration(ranMs)} now` : '';
-    const reason = `${earlierRunText} is still going on${locationText}${applicationText}${durationText}`;
+    const reason = `an earlier run is still going on${locationText}${applicationText}${durationText}`;
     const message = `Skipped \`${job}\`${tickText}, because ${reason}.`;
     const countText = `That run has caused ${count} ${count === 1 ? 'skip' : 'skips'}.`;
     if (isRepeatedSkip && isWarningDue(count)) this.logger.warn(`${message} ${countText} ${HANGING_RUN_REMEDY}`);

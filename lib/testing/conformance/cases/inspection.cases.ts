@@ -35,8 +35,9 @@ export const inspectionCases = [
     await context.waitForValue(expected, read, 'the queue');
     const [holder] = await context.readQueue(key);
     assert.equal(holder!.sequence, sequence, 'sequence of the holder');
-    // Some stores read a coarse clock, and may return a little more than the lease.
-    assert.ok(holder!.leaseLeftMs <= leaseMs * 1.1, `${holder!.leaseLeftMs} of ${leaseMs} ms are left`);
+    // Some stores read a coarse clock, and may return a little more than the lease. A session outlasts its leases.
+    const maxLeftMs = leaseMs * (clients[0].hasSessions ? 4 : 1.1);
+    assert.ok(holder!.leaseLeftMs <= maxLeftMs, `${holder!.leaseLeftMs} of ${leaseMs} ms are left`);
     for (const { leaseLeftMs } of await context.readQueue(key))
       assert.ok(leaseLeftMs > 0, `${leaseLeftMs} ms of the lease are left`);
   }),

@@ -54,6 +54,20 @@ describe('a claim on ZooKeeper', () => {
     expect([await waiter.withdraw(), await readQueue()]).toEqual([false, ['holder']]);
   });
 
+  it('of a silent process is gone after the time that inspect shows', async () => {
+    const host = new Host([FOLLOWER]);
+    await join('holder', connect(host));
+    const [holder] = await connect().inspect('k');
+    host.servers = [];
+    await zooKeeper.sleep(holder?.leaseLeftMs ?? 0);
+    expect(await readQueue()).toEqual([]);
+  });
+
+  it('names the servers if it cannot connect', async () => {
+    zooKeeper.isCut = true;
+    await expect(join('holder')).rejects.toThrow('no connection to ZooKeeper at server-0:2181,server-1:2181,');
+  });
+
   it('is found again by its id while it is in the queue, and is forgotten afterwards', async () => {
     const backend = connect();
     const holder = await join('holder', backend);

@@ -137,3 +137,9 @@ async function lockOnce(backend: LockBackend, key: string): Promise<void> {
   expect(await claim.attempt({ enqueue: true })).toMatchObject({ held: true });
   expect(await claim.withdraw()).toBe(true);
 }
+
+it('ZooKeeperBackend shows the form of connect if it gets a URL, and does not repeat the password', () => {
+  const create = () => new ZooKeeperBackend({ connect: 'zookeeper://user:hunter2@zk1:2181' });
+  expect(create).toThrow('Leave out the scheme, as in host:2181');
+  expect(create).not.toThrow('hunter2');
+});

@@ -162,7 +162,7 @@ describe('status', () => {
     expect(code).toBe(1);
     expect(stdout).toContain(
       [
-        'OPERATION    RAN  BUSY  TIMED OUT  LOST  FAILED',
+        'OPERATION    RAN  BUSY  TIMED OUT  LOST  LOCK FAILED',
         'Orders.pay   0    0     3          0     0',
         'Orders.list  90   0     0          0     0',
       ].join('\n'),
@@ -268,7 +268,7 @@ describe('list and inspect', () => {
     expect(stdout.split('\n').slice(0, 6)).toEqual([
       DESCRIPTION,
       '',
-      expect.stringMatching(/^KEY {6}HELD BY +FOR +HOLDERS {2}WAITING {2}REFUSED {2}FINDING$/),
+      expect.stringMatching(/^KEY {6}HELD BY +FOR +HOLDERS {2}WAITING {2}BUSY {2}TIMED OUT {2}FINDING$/),
       expect.stringMatching(/^order:7 {2}Orders\.ship on .+ \d+ s +1 +1 +0 /),
       expect.stringMatching(/^order:1 {2}a caller on /),
       '1 more key. Raise --limit to see more.',

@@ -1,4 +1,3 @@
-import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import { expect, it } from '@jest/globals';
 import { Test } from '@nestjs/testing';
 import { LockModule, LockService, LockNotAcquiredError } from 'nestjs-locked';
@@ -8,12 +7,9 @@ import { LogCollector, advanceSeconds, freezeTime } from '../../../support/appli
 import { trackPromise } from '../../../support/backends/test-cluster.js';
 import { triggerReporter } from '../diagnostics/trigger-reporter.js';
 
-it('the log and a channel say once why callers have waited in vain', async () => {
+it('the log says once why callers have waited in vain', async () => {
   freezeTime();
   const log = new LogCollector();
-  const found: unknown[] = [];
-  const collect = (finding: unknown): void => void found.push(finding);
-  subscribe('nestjs-locked:finding', collect);
   const imports = [LockModule.forRoot({ drainMs: 0 }), LockDashboardModule.forRoot({ insecure: true })];
   const module = await Test.createTestingModule({ imports }).setLogger(log).compile();
   await module.init();
@@ -35,9 +31,7 @@ it('the log and a channel say once why callers have waited in vain', async () =>
     // A later round has the same finding, and does not repeat it.
     await module.get(LockDashboardService).scanners[0]!.refresh();
     expect(log.warnings).toHaveLength(1);
-    expect(found).toMatchObject([{ service: 'default', keys: ['order:7'], isHanging: true }]);
   } finally {
-    unsubscribe('nestjs-locked:finding', collect);
     await Promise.all([module.close(), advanceSeconds(5)]);
   }
 });
@@ -57,7 +51,7 @@ it('the log names a holder because of which calls are refused for minutes, altho
       void trackPromise(locks.acquire('order:7', { waitMs: 0 }));
       triggerReporter(locks);
     }
-    expect(log.warnings).toEqual([expect.stringMatching(/has held `order:7` for .+, and \d+ calls were refused/)]);
+    expect(log.warnings).toEqual([expect.stringMatching(/has held `order:7` for .+, and \d+ calls found it busy/)]);
   } finally {
     await Promise.all([module.close(), advanceSeconds(5)]);
   }

@@ -32,10 +32,9 @@ const OUTCOME_TEXTS = new Map([
 /** Finds runs that make their job skip its ticks. That is what the job asked for, unless the run may hang. */
 export function detectRepeatedSkips({ jobs, now, processes, queues, skips }: Snapshot): readonly Problem[] {
   return skips.map(({ blockingRunId, count, job, key, process: processInfo, since }) => {
-    const startText = `the run of ${formatTickTime(since - (since % 1_000))}`;
     const locationText = processInfo === undefined ? '' : ` at ${formatProcessName(processInfo, processes)}`;
     const countText = count === 1 ? 'once' : `${count} times`;
-    const reason = `${startText} is still going on${locationText}`;
+    const reason = `an earlier run is still going on${locationText}`;
     const title = `${formatAsCode(job)} was skipped ${countText}`;
     const sentence = `${title}, because ${reason}.`;
     const usualMs = getUsualRunMs(jobs.find((each) => each.job === job)?.runs ?? []);

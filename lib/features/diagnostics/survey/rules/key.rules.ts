@@ -133,10 +133,10 @@ function describeEffect(
   if (waiterCount > 0 && !hasOnlyLeaderCandidates(queue.key, processes))
     return `while ${formatCount(waiterCount, 'caller')} ${waiterCount === 1 ? 'waits' : 'wait'}`;
   if (refusals === undefined || reported?.isLeader || heldMs - refusals.lastAgoMs < LONG_HOLD_MS) return undefined;
-  const { count, firstAgoMs } = refusals;
+  const { count, firstAgoMs, timeoutCount } = refusals;
   // The count may include refusals from before this hold.
   const periodText = firstAgoMs > heldMs + 1_000 ? ` in the last ${formatDuration(firstAgoMs)}` : '';
-  return `and ${formatCount(count, 'call')} ${count === 1 ? 'was' : 'were'} refused${periodText}`;
+  return `and ${formatCount(count - timeoutCount, 'call')} found it busy${periodText}`;
 }
 
 function formatTimeouts({ timeoutCount }: Refusals): string {

@@ -27,15 +27,15 @@ const incidents: readonly [name: string, now: Partial<Snapshot>, sentences: read
   [
     'a holder for which calls are refused',
     refusing(holding()),
-    ['`Orders.ship` on web-1 has held `order:7` for 10 s, and 4 calls were refused.'],
+    ['`Orders.ship` on web-1 has held `order:7` for 10 s, and 4 calls found it busy.'],
   ],
-  ['a full semaphore', refusing(holding(), { holderCount: 3 }), ['were refused. The key has 3 holders.']],
+  ['a full semaphore', refusing(holding(), { holderCount: 3 }), ['found it busy. The key has 3 holders.']],
   ['several readers', refusing(holding(), { holderCount: 2, isShared: true }), ['The key has at least 2 holders.']],
-  ['a holder that had no room in its report', refusing(crowded), ['for 9 s, and 4 calls were refused.']],
+  ['a holder that had no room in its report', refusing(crowded), ['for 9 s, and 4 calls found it busy.']],
   [
     'refusals that began before the hold',
     refusing(holding(), {}, calls('busy', 'order:7', 4, { firstAgoMs: 59_000 })),
-    ['4 calls were refused in the last 60 s.'],
+    ['4 calls found it busy in the last 60 s.'],
   ],
   ['a key that tries to forge markup', { queues: [queue('a`b\u001b')] }, ['has held `a\\u{60}b\\u{1b}` for']],
   [
@@ -71,7 +71,7 @@ const incidents: readonly [name: string, now: Partial<Snapshot>, sentences: read
   [
     'a run that keeps causing skips',
     { skips: [{ job: 'import', key: 'import', count: 4, since: Date.UTC(2020, 11, 24, 6, 0, 0, 17), ...blog }] },
-    ['`import` was skipped 4 times, because the run of 2020-12-24 06:00 UTC is still going on at web-4.'],
+    ['`import` was skipped 4 times, because an earlier run is still going on at web-4.'],
   ],
   [
     'two applications that share a job',

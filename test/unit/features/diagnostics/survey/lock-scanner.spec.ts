@@ -61,6 +61,28 @@ describe('the view model', () => {
     expect(view.keys).toMatchObject({ matching, rows: keys.map((key) => ({ key })) });
   });
 
+  it('puts a key that hangs before a crashed replica, and the live replica before the dead one', async () => {
+    await store('report/dead', serializeReport(process('0-dead')));
+    await locks.acquire('order:7');
+    await advanceSeconds(120);
+    const holding = [holds('order:7', 'Orders.ship', { heldMs: 120_000 })];
+    await report({ holding, ...calls('timedOut', 'order:7', 11, { lastAgoMs: 0 }) });
+    expect(await viewAfter(0)).toMatchObject({
+      headline: '2 problems: long hold (`order:7`), and 1 more.',
+      findings: [{ kind: 'long-hold' }, { kind: 'silent-process', severity: 'warning' }],
+      processes: [{ state: 'working' }, { state: 'silent' }],
+      keys: { rows: [{ refused: 11, timedOut: 11 }] },
+      operations: [{ totals: { busy: 0, timedOut: 11 } }],
+    });
+  });
+
+  it('explains the row for the ticks of a job', async () => {
+    const names = ['Reports.send', 'Reports.send (tick)'];
+    await report({ operations: names.map((name) => ({ name, counts: { ran: [1] }, failures: [] })) });
+    const descriptions = (await viewAfter(0)).operations.map(({ description }) => description);
+    expect(descriptions).toEqual([undefined, expect.stringContaining('each scheduled run')]);
+  });
+
   it('waits for a report of unknown age to change, and takes a long silence from the clock', async () => {
     const list = backend.records.list.bind(backend.records);
     jest.spyOn(backend.records, 'list').mockImplementation(async function* (prefix) {
@@ -96,7 +118,7 @@ describe('the view model', () => {
   });
 
   it.each([
-    ['25 calls were refused', calls('busy', 'a', 25)],
+    ['25 calls found it busy', calls('busy', 'a', 25)],
     ['25 calls timed out', calls('timedOut', 'a', 25, { lastAgoMs: 70_000 })],
   ])('neither raises an alarm nor denies it if a notice says that %s', async (text, refusals) => {
     await locks.acquire('a');
