@@ -23,6 +23,10 @@ const FALSE_ALARM_SEEDS: Readonly<Record<string, readonly number[]>> = {
     // A lapsed claim may be renewed in the step in which its body ends.
     125_002_180,
   ],
+  'redis-long-lists': [
+    // The first response to the head of a chain may be that to its second attempt.
+    8_203_049,
+  ],
   'redis-standby': [
     // A call is refused after a forced release.
     430, 9_636,
@@ -37,8 +41,7 @@ export function describeSimulation(family: Family): void {
     const total = new RunStatistics();
     testSeeds(family, 1, family.reservations === undefined ? LAST_SEED : LAST_SEED_WITH_RESERVATIONS, total);
 
-    for (const seed of FALSE_ALARM_SEEDS[family.name] ?? [])
-      it(`raises no false alarm for seed ${seed}`, () => expectNoViolations(seed, family, new RunStatistics()));
+    testFalseAlarms(family);
 
     it('repeats every step of a run with the same seed', async () => {
       const hashes = new Set<string>();
@@ -81,6 +84,11 @@ export function testSeeds(family: Family, first: number, last: number, total = n
   it.each(splitSeedRange(first, last))('keeps every promise for seeds $first to $last', async (part) => {
     for (let seed = part.first; seed <= part.last; seed += 1) await expectNoViolations(seed, family, total);
   });
+}
+
+export function testFalseAlarms(family: Family): void {
+  for (const seed of FALSE_ALARM_SEEDS[family.name] ?? [])
+    it(`raises no false alarm for seed ${seed}`, () => expectNoViolations(seed, family, new RunStatistics()));
 }
 
 async function expectNoViolations(seed: number, family: Family, total: RunStatistics): Promise<void> {

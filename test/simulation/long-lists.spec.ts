@@ -1,7 +1,8 @@
 import { describe } from '@jest/globals';
-import { testSeeds } from './describe-simulation.js';
+import { testFalseAlarms, testSeeds } from './describe-simulation.js';
 import { families } from './families/index.js';
 
 describe.each(families.filter(({ hasLongLists }) => hasLongLists))('simulation of $name', (family) => {
   testSeeds(family, 1, 30);
+  testFalseAlarms(family);
 });

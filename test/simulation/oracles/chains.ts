@@ -5,11 +5,13 @@ import { type Oracle } from './oracle.js';
 export const chains: Oracle = {
   name: 'chains',
   check(history) {
-    /** Whether the first attempt of each claim was granted, or undefined if it failed. */
+    /** Whether the first attempt of each claim was granted, if that was known before its second request. */
     const wasGranted = new Map<string, boolean | undefined>();
-    for (const entry of filterEvents(history, 'responded', 'failed')) {
-      if (!wasGranted.has(entry.claim))
-        wasGranted.set(entry.claim, entry.event === 'responded' ? entry.status?.held : undefined);
+    const requestCounts = new Map<string, number>();
+    for (const entry of filterEvents(history, 'sent', 'responded')) {
+      const count = requestCounts.get(entry.claim) ?? 0;
+      if (entry.event === 'sent') requestCounts.set(entry.claim, count + 1);
+      else if (count === 1) wasGranted.set(entry.claim, entry.status?.held);
     }
     return filterEvents(history, 'chained')
       .filter(({ claim, previous }) => wasGranted.get(claim) === true && wasGranted.get(previous) === false)
