@@ -48,7 +48,10 @@ export const search = {
         // Only the build calls this function. The first section of a page has no titles above it.
         extractField: (section, field) => {
           if (field !== 'topics') return section[field];
-          return section.titles.length === 0 ? (TOPICS[section.id.slice(1).split(/\.html|#/)[0]] ?? '') : '';
+          // The address begins with the base path of the site.
+          const [path] = section.id.split(/\.html|#/);
+          const page = Object.keys(TOPICS).find((name) => path.endsWith(`/${name}`));
+          return page !== undefined && section.titles.length === 0 ? TOPICS[page] : '';
         },
       },
       searchOptions: { boost: { topics: 50, title: 4, text: 2, titles: 1 } },
