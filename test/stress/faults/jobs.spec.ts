@@ -102,15 +102,8 @@ it.concurrent.each(['redis', 'postgres', 'zookeeper'] as const)(
     /** Times in which no tick can run. */
     const gaps: { readonly from: number; readonly until: number }[] = [];
     const busyTimes: typeof gaps = [];
-    // After a pause, ZooKeeper grants no lock until it has confirmed the session. A shutdown does not wait that long, and
-    // reports the tick that it has just won as missed (ADR 5).
-    const deploysAfterPauses: number[] = [];
-    let pausedUntil = 0;
     const disturb = async (fault: (typeof FAULTS)[number]): Promise<void> => {
       const [at, ms, from] = [dice.below(CLOCKS.length), 2_000 + dice.below(3_000), Date.now()];
-      if (fault === 'pause' || fault === 'all are busy') pausedUntil = from + ms;
-      if (fault === 'deploy' && kind === 'zookeeper' && from < pausedUntil + SESSION_MS / 2)
-        deploysAfterPauses.push(from);
       if (fault === 'crash') await replicas.start('SIGKILL', at);
       else if (fault === 'deploy') for (const each of CLOCKS.keys()) await replicas.start('SIGTERM', each);
       else if (fault === 'all are busy') {
@@ -159,9 +152,7 @@ it.concurrent.each(['redis', 'postgres', 'zookeeper'] as const)(
 
       // The ticks of a short outage are skipped, and not missed. On a busy machine, an outage may take longer than that.
       const long = gaps.filter((gap) => gap.until - gap.from > 20 * SECOND);
-      const hadReplica = ticks
-        .filter((tick) => !long.some((gap) => tick > gap.from - 10 * SECOND && tick < gap.until))
-        .filter((tick) => deploysAfterPauses.every((at) => Math.abs(tick - at) > 4 * SECOND));
+      const hadReplica = ticks.filter((tick) => !long.some((gap) => tick > gap.from - 10 * SECOND && tick < gap.until));
       // The clocks differ by 3 s. A tick of a calm time is skipped only if the machine holds up all replicas for a second.
       const stalls = [...gaps, ...busyTimes];
       const undisturbed = keysOf(

@@ -59,7 +59,6 @@ export class TickRunner {
   async run(run: WonRun): Promise<void> {
     const { runtime } = this;
     const { entry } = run;
-    const pendingCall = this.runtime.addPendingCall();
     const heartbeat = new AbortController();
     this.heartbeats.set(entry.id, heartbeat);
     const heartbeats = runtime.runDetached(() => sendHeartbeats(runtime, entry, heartbeat.signal));
@@ -98,7 +97,6 @@ export class TickRunner {
     } finally {
       // The caller does not wait for the last write, but a shutdown does. The heartbeats continue until then.
       const pendingWrite = runtime.addPendingWrite();
-      pendingCall.done();
       void runtime.runDetached(async () => {
         await this.updateUntilDone(recordOutcome);
         this.store.forgetRun(entry);
