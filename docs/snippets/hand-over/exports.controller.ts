@@ -1,5 +1,12 @@
 import { InjectQueue } from '@nestjs/bullmq';
-import { ConflictException, Controller, Param, ParseIntPipe, Post } from '@nestjs/common';
+import {
+  ConflictException,
+  Controller,
+  Logger,
+  Param,
+  ParseIntPipe,
+  Post,
+} from '@nestjs/common';
 import type { Queue } from 'bullmq';
 import { LockService } from 'nestjs-locked';
 
@@ -18,7 +25,9 @@ export class ExportsController {
     try {
       await this.queue.add('export', { account, handle });
     } catch (error) {
-      await this.lockService.releaseReservation(handle);
+      await this.lockService
+        .releaseReservation(handle)
+        .catch((failure) => Logger.error(failure));
       throw error;
     }
   }

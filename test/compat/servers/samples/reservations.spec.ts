@@ -1,7 +1,10 @@
-import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
+import { afterAll, beforeAll, describe, expect, it, jest } from '@jest/globals';
 import { Queue } from 'bullmq';
+import { LockModule, LockService } from 'nestjs-locked';
+import { ExportsController } from '../../../../docs/snippets/hand-over/exports.controller.js';
 import { LockManager } from '../../../../lib/core/index.js';
 import { RedisBackend } from '../../../../lib/entries/redis.js';
+import { withApplication } from '../../../support/repository/documentation.js';
 import { type PostgresServer, startPostgres } from '../../../support/servers/postgres-server.js';
 import { type RedisServer, startRedisServer } from '../../../support/servers/redis-server.js';
 import { until } from '../../../support/time/until.js';
@@ -257,6 +260,15 @@ describe('the recipe "Handing a lock to a BullMQ worker" with two replicas', () 
     expect((await send('POST', `${url}/accounts/9/export`)).status).toBe(500);
     await redis.admin.set(queue.toKey('id'), lastId ?? 0);
     expect((await send('POST', `${url}/accounts/9/export`)).status).toBe(201);
+  });
+
+  it('throws the error of the queue if the release fails, too', async () => {
+    const server = await startRedisServer();
+    const error = new Error('The queue is down');
+    jest.spyOn(queue, 'add').mockImplementationOnce(() => server.kill().then(() => Promise.reject(error)));
+    await withApplication(LockModule.forRoot({ backend: new RedisBackend({ url: server.url }) }), (app) =>
+      expect(new ExportsController(app.get(LockService), queue).start(10)).rejects.toBe(error),
+    ).finally(() => server.stop());
   });
 
   it('does not retry a job whose reservation has ended', async () => {

@@ -1,4 +1,4 @@
-import { Injectable } from '@nestjs/common';
+import { Injectable, Logger } from '@nestjs/common';
 import { LockService } from 'nestjs-locked';
 import { ExportWriter } from '../export-writer.js';
 import { ExportsQueue } from '../exports.queue.js';
@@ -23,7 +23,7 @@ export class ExportsService {
     try {
       await this.queue.add({ account, handle });
     } catch (error) {
-      await this.locks.releaseReservation(handle);
+      await this.locks.releaseReservation(handle).catch((failure) => Logger.error(failure));
       throw error;
     }
   }
