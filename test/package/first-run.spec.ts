@@ -1,5 +1,5 @@
 // test/compat/serial/fresh-clone.spec.ts runs the two commands of README themselves.
-import { execFileSync, spawnSync } from 'node:child_process';
+import { spawnSync } from 'node:child_process';
 import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import { once } from 'node:events';
 import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
@@ -51,31 +51,40 @@ it('the set-up does not install the npm packages again after npm ci', () => {
   expect(result).toMatchObject({ status: 0, stderr: '' });
 });
 
+const SYSTEMD_COMMANDS = ['systemctl stop new.service', 'systemctl disable new.service'];
+const INIT_COMMANDS = ['service new stop', 'update-rc.d new disable'];
+/** A terminal sends the signal to the set-up and to the installer. The installer ends once the set-up has got it. */
+const CTRL_C = `const installer = setTimeout(() => process.exit(1), 60_000);
+  process.kill(process.pid, 'SIGINT');
+  await events.once(process, 'SIGINT');
+  clearTimeout(installer);`;
+
 // The programs only record their calls, because the real ones would change this machine.
 it.each([
-  [
-    'with systemd',
-    ['systemctl stop new.service', 'systemctl disable new.service', 'service new stop', 'update-rc.d new disable'],
-  ],
-  ['without systemd', ['service new stop', 'update-rc.d new disable']],
-])('the set-up turns off only the services that it has installed, %s, even if that fails', (_, commands) => {
-  const etc = mkdtempSync(join(tmpdir(), 'nestjs-locked-etc-'));
-  const [wants, log] = [join(etc, 'systemd/system/multi-user.target.wants'), join(etc, 'log')];
-  const getFiles = (name: string): string[] => [join(wants, `${name}.service`), join(etc, 'init.d', name)];
-  for (const folder of [wants, join(etc, 'init.d')]) mkdirSync(folder, { recursive: true });
-  for (const file of getFiles('old')) writeFileSync(file, '');
-  symlinkSync('/bin/rm', join(etc, 'rm'));
-  for (const [program = ''] of commands.map((command) => command.split(' ')))
-    writeFileSync(join(etc, program), `#!/bin/sh\necho ${program} "$@" >> "${log}"; exit 1`, { mode: 0o755 });
-  const script = `const [etc, ...files] = process.argv.slice(1);
-    const install = () => files.forEach((file) => fs.writeFileSync(file, ''));
+  ['with systemd', [...SYSTEMD_COMMANDS, ...INIT_COMMANDS], '', 0],
+  ['without systemd', INIT_COMMANDS, '', 0],
+  ['after Ctrl-C', INIT_COMMANDS, CTRL_C, 130],
+])(
+  'the set-up turns off only the services that it has installed, %s, even if that fails',
+  (_, commands, end, status) => {
+    const etc = mkdtempSync(join(tmpdir(), 'nestjs-locked-etc-'));
+    const [wants, log] = [join(etc, 'systemd/system/multi-user.target.wants'), join(etc, 'log')];
+    const getFiles = (name: string): string[] => [join(wants, `${name}.service`), join(etc, 'init.d', name)];
+    for (const folder of [wants, join(etc, 'init.d')]) mkdirSync(folder, { recursive: true });
+    for (const file of getFiles('old')) writeFileSync(file, '');
+    symlinkSync('/bin/rm', join(etc, 'rm'));
+    for (const [program = ''] of commands.map((command) => command.split(' ')))
+      writeFileSync(join(etc, program), `#!/bin/sh\necho ${program} "$@" >> "${log}"; exit 1`, { mode: 0o755 });
+    const script = `const [etc, ...files] = process.argv.slice(1);
+    const install = async () => { files.forEach((file) => fs.writeFileSync(file, '')); ${end} };
     import('./tools/system-services.mjs').then((tool) => tool.installWithoutServices(install, etc));`;
-  const args = ['--eval', script, etc, ...getFiles('new'), ...getFiles('dbus')];
-  try {
-    execFileSync(process.execPath, args, { cwd: ROOT, env: { PATH: etc } });
-    expect(readFileSync(log, 'utf8').trim().split('\n')).toEqual(commands);
-    expect(readdirSync(wants)).toEqual(['dbus.service', 'old.service']);
-  } finally {
-    rmSync(etc, { recursive: true });
-  }
-});
+    const args = ['--eval', script, etc, ...getFiles('new'), ...getFiles('dbus')];
+    try {
+      expect(spawnSync(process.execPath, args, { cwd: ROOT, env: { PATH: etc } }).status).toBe(status);
+      expect(readFileSync(log, 'utf8').trim().split('\n')).toEqual(commands);
+      expect(readdirSync(wants)).toEqual(['dbus.service', 'old.service']);
+    } finally {
+      rmSync(etc, { recursive: true });
+    }
+  },
+);

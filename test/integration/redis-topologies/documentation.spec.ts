@@ -52,6 +52,15 @@ describe('the code of docs/backends/redis.md', () => {
     await expectExclusion(sentinel.AppModule, createModule({ client }));
   });
 
+  it('locks through sentinels that have a password', async () => {
+    const setUp = await startRedisSentinel();
+    stops.push(() => setUp.stop());
+    await permit([setUp.master]);
+    for (const { admin } of setUp.sentinels) await admin.call('ACL', 'SETUSER', 'default', '>another-password');
+    const options = { ...setUp.options, ...login, sentinelPassword: 'another-password' };
+    await expectExclusion(createModule({ options }), createModule({ options }));
+  });
+
   it('locks on a Cluster', async () => {
     const { nodes, startupNodes, stop } = await startRedisCluster();
     stops.push(stop);
