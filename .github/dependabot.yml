@@ -20,11 +20,12 @@ updates:
       minor-and-patch:
         update-types: [minor, patch]
     ignore:
-      # The types stay at the oldest supported Node.js, and these aliases at the older clients that they stand for.
+      # The types stay at the oldest supported Node.js, and these aliases at the older packages that they stand for.
       - dependency-name: '@types/node'
         update-types: ['version-update:semver-major']
       - dependency-name: ioredis4
       - dependency-name: ioredis5
+      - dependency-name: schedule5
 
   # All samples get one pull request. The gate does not install them, so run the job compat/docs before merging it.
   - package-ecosystem: npm

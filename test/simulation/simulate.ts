@@ -1,5 +1,6 @@
 import { INTERNALS } from '../../lib/core/api/internals.js';
 import { getRetainedState } from '../support/backends/test-cluster.js';
+import { runFirstShutdownHook } from '../support/applications/run-first-shutdown-hook.js';
 import { type Family, type Store } from './families/family.js';
 import { type Entry, filterEvents, History } from './history.js';
 import { SeededRandom } from './kernel/seeded-random.js';
@@ -162,9 +163,7 @@ class SimulationRun {
     await machine.after(rng.fraction() * chaosMs);
     const successor = this.start(`${name} again`);
     this.call(6, chaosMs);
-    await locks.drain();
-    await locks.drain();
-    await locks[INTERNALS].prepareClose();
+    await runFirstShutdownHook(locks);
     // The server and the shutdown hooks of the application take this time.
     await machine.after(family.pace * rng.oneOf(0, 100, 1_000));
     this.history.record('closing', { process: name });
