@@ -42,7 +42,8 @@ import { systemClock } from '../utils/clock.js';
  *
  * Keys and options are still validated, and `LockService.current()` returns the lock of the running code. `inspect`
  * finds no locks, and `subscribe` reports no events. `fence` skips a mocked transaction. Nested calls with
- * `reentrant: true` run under the lock of their caller, one at a time, as they do with the real service.
+ * `reentrant: true` run under the lock of their caller, as they do with the real service. A shutdown does not wait for
+ * running calls.
  *
  * This class is the only way to turn locking off: no option or environment variable does that.
  *
