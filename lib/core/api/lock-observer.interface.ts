@@ -68,7 +68,10 @@ export interface LockObserver {
   onLeaderStopping?(term: LeaderTerm): void;
   /** Follows `onLeaderStopping` when the body has returned or thrown. */
   onLeaderStopped?(term: LeaderTerm): void;
-  /** `drainMs` is over, and callers still hold these locks, or have delayed the shutdown by waiting for them. */
+  /**
+   * `drainMs` is over, and callers still hold these locks, or have delayed the shutdown by waiting for them. Calls that
+   * had only just begun are reported a second later, unless they have ended.
+   */
   onOverdue?(locks: readonly ObservedLock[]): void;
   /** The application may soon close a client that it has lent to the backend. Locks are still granted. */
   onStopping?(): void;
