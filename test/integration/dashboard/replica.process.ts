@@ -157,7 +157,6 @@ function work({ holdMs, intervalMs, key, keyCount, options }: Workload): void {
 function serve(): void {
   let count = 0;
   setInterval(() => {
-    if (locks.isClosing) return;
     locks
       .run(`order:${process.pid}:${(count += 1)}`, { waitMs: 2_000 }, () => sleep(20))
       .then(
