@@ -52,7 +52,7 @@ export class Installation {
   }
 
   copy(from: string, name: string): void {
-    cpSync(from, join(this.folder, name));
+    cpSync(from, join(this.folder, name), { recursive: true });
   }
 
   /** Runs a script and returns its output. @throws Error with the output if the script fails. */

@@ -1,11 +1,11 @@
-// Uses every entry point of the package. The test bundles this file into one, and runs the bundle without node_modules.
+// Uses every entry point of the package. The test bundles this file, and runs the bundle without node_modules.
 import 'reflect-metadata';
 import assert from 'node:assert';
 import { Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { ExpressAdapter } from '@nestjs/platform-express';
 import { TerminusModule } from '@nestjs/terminus';
-import { LockManager, LockModule } from 'nestjs-locked';
+import { JobScheduler, LockManager, LockModule } from 'nestjs-locked';
 import { CasBackend } from 'nestjs-locked/backend';
 import { EtcdBackend } from 'nestjs-locked/etcd';
 import { MongoBackend } from 'nestjs-locked/mongodb';
@@ -46,7 +46,6 @@ async function main() {
     await locks.run('key', () => locked.push(name));
     await locks.close();
   }
-  await new SqliteBackend({ file: '/nowhere/locks.sqlite' }).inspect('key').catch(({ code }) => locked.push(code));
   await new NestLocksStore(new MemoryBackend()).acquire('key', 'owner', 1_000);
   const cases = [];
   const runner = { describe: (_, body) => body(), it: (name) => cases.push(name) };
@@ -66,9 +65,20 @@ async function main() {
   const page = await fetch(`${await app.getUrl()}/locks`);
   const text = await page.text();
   const health = await app.get(LockHealthIndicator).pingCheck('locks');
+  await new Promise((resolve, reject) => {
+    app.get(JobScheduler).set('job', { cron: '* * * * * *' }, resolve).catch(reject);
+  });
   await app.close();
   const answers = { locked, page: page.status, hasPage: text.includes('</html>'), health: health.locks.status };
   console.log(JSON.stringify({ ...answers, hasCases: cases.length > 0, hasFence: fenceTableSql('postgres') !== '' }));
 }
 
-void main();
+/** This needs a process of its own, because the native drivers are built for different versions of Node.js. */
+async function lockWithSqlite() {
+  assert.equal(process.getBuiltinModule('node:sqlite'), undefined);
+  const locks = new LockManager({ backend: new SqliteBackend({ file: 'locks.sqlite' }) });
+  await locks.run('key', () => console.log(JSON.stringify({ locked: ['sqlite'] })));
+  await locks.close();
+}
+
+void (process.argv[2] === 'sqlite' ? lockWithSqlite() : main());
