@@ -39,6 +39,7 @@ export function buildViewModel(
     ...verdict,
     findings: verdict.findings.slice(0, MAX_FINDINGS),
     services: scanners.map(({ name }) => name),
+    backends: scanners.map(({ locks }) => locks.backend.name),
     figures: buildFigures(scanners),
     operations: buildOperationRows(scanners),
     processes: scanners.flatMap(buildProcessRows).toSorted(compareProcessRows),

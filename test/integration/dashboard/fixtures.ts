@@ -112,6 +112,7 @@ export const CALM: ViewModel = {
   gaps: [],
   now: NOW,
   services: [service],
+  backends: ['redis'],
   figures: {
     ran: createFigure('41 45 52 46 45 57 58 47 46 56 47 59 58 48 46 45 56 47 57 46 45 55 46 47 56 45 44 45 55 44'),
     busy: createFigure('0 0 1 1 0 1 2 1 0 0 1 3 2 1 0 0 0 1 1 0 0 0 1 2 1 0 0 0 1 1'),
@@ -234,9 +235,9 @@ export const CROWDED: ViewModel = {
         '3 of 896 calls of `Stock.reserve` (less than 1 %) lost the lock in the last five minutes. Example keys: ' +
         '`stock:1042`, `stock:77`, `stock:310`. The last one lost the lock 95 s ago on web-2.',
       remedy:
-        'The process did not run for 12 s. Look for code that blocks its event loop, such as a large `JSON.parse` or ' +
-        'a synchronous call. If there is none, the machine was paused or has too little CPU time. Two callers may ' +
-        'have worked at the same time, so check what they wrote.',
+        'The calls that lost the lock may have overlapped with the next holder, so check what they wrote. At least ' +
+        'one was on web-2, which did not run for 12 s. Look for code that blocks its event loop, such as a large ' +
+        '`JSON.parse` or a synchronous call. If there is none, the machine was paused or has too little CPU time.',
       keys: ['stock:1042', 'stock:77', 'stock:310'],
       isHanging: false,
       operation: 'Stock.reserve',
@@ -254,7 +255,8 @@ export const CROWDED: ViewModel = {
         'the lock would be released before the commit, and the next caller would read old data. Take the lock in ' +
         'the caller of the transaction, or leave the transaction where it is started, so that the lock is held…',
       remedy:
-        'The message names the cause. If a server has failed a request, check that server and the connection to it.',
+        'The calls that failed got an error that names the cause. If a server has failed their requests, check that ' +
+        'server and the connection to it.',
       keys: ['wallet:81'],
       isHanging: false,
       operation: 'Orders.pay',

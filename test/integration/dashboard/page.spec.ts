@@ -44,6 +44,7 @@ describe('the page', () => {
     const locks = app.get(LockService);
     const { page, consoleProblems, close } = await browser.open(`${url}/locks`);
     await page.getByText('Nothing is wrong. 0 keys locked.').waitFor();
+    expect(await page.getByText('On Redis').isVisible()).toBe(false);
     await expectAccessibleInBothThemes(page);
     await locks.acquire('order:2');
     await hang(locks, 'order:1', page);
@@ -351,6 +352,16 @@ describe('the page', () => {
     expect(await page.title()).toBe('(?) Locks');
     answer = CALM;
     await page.locator('#state[data-state="ok"]').getByText('Nothing is wrong.').waitFor();
+    await close();
+  });
+
+  it.concurrent('shows its note about prefixes only on Redis', async () => {
+    let state: ViewModel = { ...CALM, backends: ['postgres'] };
+    const { page, close } = await show(() => state);
+    const note = page.getByText('On Redis, this list');
+    expect(await note.isVisible()).toBe(false);
+    state = { ...CALM, backends: ['postgres', 'redis'] };
+    await note.waitFor();
     await close();
   });
 

@@ -176,6 +176,7 @@ function renderState() {
   render('jobs-count', formatShare(jobs.rows.length, jobs.total, 'job', false));
   render('jobs', buildJobsTable(jobs.rows));
   render('processes', buildProcessesTable(processes));
+  getElement('redis-note').hidden = !state.backends.includes('redis');
 }
 
 /** Renders the band at the top of the page, and the title of the tab. */

@@ -182,6 +182,8 @@ export interface Figure extends Perishable {
 export interface ViewModel extends Verdict {
   readonly now: number;
   readonly services: readonly string[];
+  /** The name of the backend of each service. */
+  readonly backends: readonly string[];
   readonly figures: Readonly<Record<Outcome, Figure>>;
   /** The worst first. */
   readonly operations: readonly OperationRow[];

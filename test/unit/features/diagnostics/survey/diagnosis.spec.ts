@@ -377,7 +377,7 @@ describe('the diagnosis', () => {
       isHanging: true,
       sentence: expect.stringContaining('10 s, and 3 calls timed out.'),
     });
-    expect(ofReservation).toMatchObject({ isHanging: false, remedy: expect.stringContaining('is reserved') });
+    expect(ofReservation).toMatchObject({ isHanging: false, remedy: expect.stringContaining('a reserved key') });
   });
 
   it.each([
@@ -435,6 +435,41 @@ describe('the diagnosis', () => {
     expect(diagnose({ ...calm, processes: processes.slice(1), backendError: 'down' })).toMatchObject([
       { kind: 'backend-down' },
     ]);
+  });
+
+  describe('the remedy for an operation with two kinds of failures', () => {
+    const FAILURES = [
+      { outcome: 'lost', key: 'expired', reason: 'lease-expired', advice: 'the connection of web-expired' },
+      { outcome: 'lost', key: 'paused', reason: 'lease-expired', advice: 'web-paused, which did not run for 12 s' },
+      { outcome: 'lost', key: 'slow', reason: 'max-hold', advice: 'maxHoldMs' },
+      { outcome: 'lost', key: 'cut', reason: 'closed', advice: 'drainMs' },
+      { outcome: 'failed', key: 'down', reason: undefined, advice: 'check that server' },
+      { outcome: 'timedOut', key: 'busy', reason: undefined, advice: 'waitMs' },
+      { outcome: 'timedOut', key: 'reserved', reason: undefined, advice: 'reservation' },
+    ] as const;
+    const SUBJECTS = { lost: 'lost the lock', failed: 'failed', timedOut: 'timed out' };
+    const pairs = FAILURES.flatMap((frequent) =>
+      FAILURES.filter(({ outcome }) => outcome !== frequent.outcome).map((rare) => ({ frequent, rare })),
+    );
+    const report = ({ outcome, key, reason }: (typeof FAILURES)[number], count: number): ProcessSnapshot =>
+      process(`web-${key}`, {
+        ...calls(outcome, key, count, { reason }),
+        ...(key === 'paused' && { pauses: { count: 1, longestMs: 12_000 } }),
+      });
+
+    it.each(pairs)('says which calls it means: $frequent.key and $rare.key', ({ frequent, rare }) => {
+      const queues = [queue('reserved', { isReserved: true, waiters: 0, waitingMs: 0 })];
+      const findings = diagnose({ ...calm, queues, processes: [report(frequent, 5), report(rare, 1)] });
+      const remedy = findings.find(({ operation }) => operation === 'Orders.pay')?.remedy ?? '';
+      const parts = remedy.split(/(?=The calls that )/);
+      const findPart = ({ outcome }: typeof rare): string | undefined =>
+        parts.find((part) => part.startsWith(`The calls that ${SUBJECTS[outcome]}`));
+      expect(parts).toHaveLength(2);
+      expect(findPart(frequent)).toContain(frequent.advice);
+      expect(findPart(rare)).toContain(rare.advice);
+      // The sentence of the finding names only the keys of the frequent failure.
+      expect(findPart(rare)).toContain(`\`${rare.key}\``);
+    });
   });
 
   it('does not say that a read-only Redis does not answer, if a write has failed the reads that were sent with it', () => {
