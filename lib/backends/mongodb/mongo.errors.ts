@@ -6,8 +6,14 @@ const PERMANENT_ERRORS: NonRetryableErrors = {
     [/^18 |^8000 .*auth/i, 'login refused. Check the user name, the password and authSource'],
     [/^13 |^8000 user is not allowed/, 'permission denied. Give the user the role readWrite on the database'],
     [/^73 |^Database names cannot/, 'the name is invalid. Check the options database and collection'],
-    [/^(85|86|121) /, 'the collection was not made for locks. Set another name with the option collection'],
-    [/^40228 /, 'the collection has other documents. Set another name with the option collection'],
+    [
+      /^(85|86|121) /,
+      'the collection was not made for locks. Set another name with the option collection, and --table in the CLI',
+    ],
+    [
+      /^40228 /,
+      'the collection has other documents. Set another name with the option collection, and --table in the CLI',
+    ],
     // The code of this error is BadValue, which many other errors have too.
     [
       /cannot use 'j' option/,

@@ -110,7 +110,7 @@ async function assertNoForeignDocuments(connection: MongoConnection, name: strin
 function createCollectionError(name: string, problem: string): LockConfigError {
   return new LockConfigError(
     `mongodb: the collection ${name} ${problem}. Set another name with the option collection, and the backend ` +
-      'creates a suitable one',
+      'creates a suitable one. In the CLI, pass that name as --table',
   );
 }
 

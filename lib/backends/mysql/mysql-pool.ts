@@ -31,10 +31,17 @@ const PERMANENT_ERRORS: NonRetryableErrors = {
       'login refused. Use TLS, or add allowPublicKeyRetrieval=true to the URL in a network that you trust. ' +
         'For another kind of login, set options with serverPublicKey, enableCleartextPlugin or authPlugins',
     ],
-    [/^ER_NO_SUCH_TABLE/, 'the table does not exist. Set createTable: true, or run mysqlTableSql() in a migration'],
+    [
+      /^ER_NO_SUCH_TABLE/,
+      'the table does not exist. If it has another name, set the option table, or --table in the CLI. Otherwise, set ' +
+        'createTable: true, or run mysqlTableSql() in a migration',
+    ],
     [/^ER_BINLOG_STMT_MODE/, 'the server rejects writes to the lock table. Set its binlog_format to ROW or MIXED'],
     [/^ER_PARSE_ERROR/, 'the server is too old. Use MySQL 8 or MariaDB 10.6, or a newer version'],
-    [/^ER_BAD_FIELD/, 'the table was not made for locks. Set another name with the option table'],
+    [
+      /^ER_BAD_FIELD/,
+      'the table was not made for locks. Set another name with the option table, and --table in the CLI',
+    ],
     [TLS_ERROR_PATTERN, 'no TLS connection. Check the certificates, and the ssl setting in the URL or the options'],
   ],
   refused: [[/^ER_(DISK|RECORD_FILE)_FULL/, 'the disk is full. The server accepts no new claims until space is freed']],

@@ -77,7 +77,7 @@ function listRequirements({ name, sequence }: ObjectNames): readonly Requirement
           AND atttypid = 'timestamptz'::regtype)`,
       `the table was not made for locks: ${name} must be an ordinary table with the columns key bytea, value bytea, ` +
         'version bigint and written_at timestamptz, all NOT NULL, and expires_at timestamptz. Create it with ' +
-        'postgresTableSql(), or set another name with the option table',
+        'postgresTableSql(), or set another name with the option table, and --table in the CLI',
     ],
     [
       `EXISTS (SELECT FROM pg_index JOIN pg_attribute ON attrelid = indrelid AND attnum = indkey[0]

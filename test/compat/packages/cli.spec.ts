@@ -283,7 +283,7 @@ describe('the installed command', () => {
     const { url, admin } = postgres;
     expect(await check(['--url', url])).toEqual({
       code: 1,
-      problems: [expect.stringMatching(/^failed.*the table does not exist/)],
+      problems: [expect.stringMatching(/^failed.*the table does not exist.*--table/)],
     });
     await admin.query(`${postgresTableSql('other')}; ${fenceTableSql('postgres', 'fences')}`);
     const args = ['--url', url, '--table=other', '--fence-table=fences'];

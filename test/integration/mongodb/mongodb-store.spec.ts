@@ -210,6 +210,7 @@ describe('the collection of the locks', () => {
     await database.createCollection(collection, options);
     const store = open(collection);
     await expectAdvice(store.write(createWrite('key', A, null, true)), advice);
+    await expectAdvice(store.read('key'), '--table');
     await expectAdvice(store.read('key'), advice);
     await getCollection(collection).drop();
     await useKey(store, 'key');

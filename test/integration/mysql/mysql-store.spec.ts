@@ -650,7 +650,7 @@ describe.each([
     it.each([
       ['a wrong password', () => getLoginUrl('root'), {}, 'Check user name and password'],
       ['a missing database', () => server.url.replace(/test$/, 'nothing'), {}, 'the database does not exist'],
-      ['a missing table', () => server.url, { table: 'not_there' }, 'Set createTable: true'],
+      ['a missing table', () => server.url, { table: 'not_there' }, '--table in the CLI. Otherwise, set createTable'],
     ])('cause a LockConfigError with advice and without secrets: %s', async (_name, url, options, advice) => {
       const store = open({ url: url(), createTable: false, ...options });
       await expectAdvice(store.write(createWrite('key', Buffer.from('swordfish'), null, true)), advice);
