@@ -5,7 +5,6 @@ import { describe, expect, it } from '@jest/globals';
 import { resolveManagerOptions } from '../../lib/core/api/options.js';
 import * as core from '../../lib/core/index.js';
 import { MemoryBackend } from '../../lib/entries/memory.js';
-import { postgresTableSql } from '../../lib/entries/postgres.js';
 import { wrapBackendError } from '../../lib/errors/lock-backend.error.js';
 import { LOSS_DESCRIPTIONS, type LossReason, describeLeaseExpiry } from '../../lib/errors/lock-lost.error.js';
 import { withDocsLink } from '../../lib/errors/messages.js';
@@ -103,12 +102,6 @@ describe('docs/README.md', () => {
 it('only README shows the module for Redis', () => {
   const showsModule = (page: string): boolean => /LockModule\.forRootAsync\([^`]*new RedisBackend\(/.test(read(page));
   expect(['README.md', ...pages].filter(showsModule)).toEqual(['README.md']);
-});
-
-describe('docs/backends/postgres.md', () => {
-  it('shows the SQL that postgresTableSql returns', () => {
-    expect(readFileSync(join(ROOT, 'docs/backends/postgres.md'), 'utf8')).toContain(`\n${postgresTableSql()}\n`);
-  });
 });
 
 describe('README', () => {

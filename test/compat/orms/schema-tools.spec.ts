@@ -10,7 +10,7 @@ import { COMMAND_TIMEOUT_MS } from '../../support/processes/command-timeout.js';
 import { Installation } from '../../support/processes/installation.js';
 import { readPackageJson, ROOT } from '../../support/repository/source.js';
 import { type PostgresServer, startPostgres } from '../../support/servers/postgres-server.js';
-import { createPostgresWallets, queryPostgres } from '../../support/suites/orm-suites.js';
+import { createPostgresWallets, DRIZZLE_KIT_VERSION, queryPostgres } from '../../support/suites/orm-suites.js';
 
 const { devDependencies } = readPackageJson();
 const TOOLS = {
@@ -18,7 +18,7 @@ const TOOLS = {
   '@mikro-orm/postgresql': '6.6.16',
   '@prisma/adapter-pg': '6.19.3',
   '@prisma/orm-postgres': '8.0.1',
-  'drizzle-kit': '0.31.11',
+  'drizzle-kit': DRIZZLE_KIT_VERSION,
   'drizzle-orm': devDependencies['drizzle-orm']!,
   pg: devDependencies['pg']!,
   // Prisma 7 downloads its schema engine. Prisma 6 also contains it as WebAssembly.

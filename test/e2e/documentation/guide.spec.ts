@@ -1,10 +1,11 @@
 import { setImmediate } from 'node:timers/promises';
 import { describe, expect, it, jest } from '@jest/globals';
-import { All, Controller, type ExecutionContext, Injectable, Post, UseInterceptors } from '@nestjs/common';
+import { All, Controller, type ExecutionContext, Injectable, Logger, Post, UseInterceptors } from '@nestjs/common';
 import { APP_GUARD } from '@nestjs/core';
 import { Locked, LockInterceptor, LockService } from 'nestjs-locked';
 import { BonusController } from '../../../docs/snippets/guide/bonus.controller.js';
 import { PayoutsService } from '../../../docs/snippets/guide/payouts.service.js';
+import { RewardsService } from '../../../docs/snippets/guide/rewards.service.js';
 import { StatementsService } from '../../../docs/snippets/guide/statements.service.js';
 import { TransfersService } from '../../../docs/snippets/guide/transfers.service.js';
 import { WalletsRepository } from '../../../docs/snippets/guide/wallets.repository.js';
@@ -26,6 +27,21 @@ describe('docs/guide.md', () => {
       ]);
       expect(results).toMatchObject([{ value: 10 }, { value: 2 }, { reason: { status: 409 } }]);
     });
+  });
+
+  it('pays the other rewards if a wallet stays busy, and then fails the run', async () => {
+    const logError = jest.spyOn(Logger.prototype, 'error').mockReturnValue();
+    const providers = [RewardsService, WalletsService, WalletsRepository];
+    await withApplication(createRootModule({ providers }, { waitMs: 0 }), async (app) => {
+      const repository = app.get(WalletsRepository);
+      const ids = [1, 2, 3];
+      for (const id of ids) await repository.setBalance(id, 0);
+      const lock = await app.get(LockService).acquire('wallet:2');
+      await expect(app.get(RewardsService).payDailyReward()).rejects.toThrow(/wallets: 2$/);
+      await lock.release();
+      expect(await Promise.all(ids.map((id) => repository.getBalance(id)))).toEqual([1, 0, 1]);
+      expect(logError.mock.calls).toMatchObject([[{ code: 'LOCK_NOT_ACQUIRED' }]]);
+    }).finally(() => logError.mockRestore());
   });
 
   it('skips one of two concurrent statements', async () => {

@@ -94,10 +94,11 @@ describe('the versions of a running store keep rising', () => {
 
   it('after a backup was restored, if the sequence is restarted as the page says', async () => {
     const page = readFileSync(join(import.meta.dirname, '../../../docs/backends/postgres.md'), 'utf8');
-    const store = openStore();
+    await server.admin.query('CREATE SCHEMA IF NOT EXISTS locks');
+    const store = openStore({ table: 'locks.nestjs_locked' });
     const [backup] = await useKey(store);
     const [, last] = await useKey(store);
-    await server.admin.query(`SELECT setval('nestjs_locked_version', ${backup})`);
+    await server.admin.query(`SELECT setval('locks.nestjs_locked_version', ${backup})`);
     await server.admin.query(/ALTER SEQUENCE .*;/.exec(page)![0]);
     expect((await useKey(store))[0]).toBeGreaterThan(last);
   });

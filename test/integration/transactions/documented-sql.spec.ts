@@ -2,7 +2,7 @@ import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { ScheduleModule, SchedulerRegistry } from '@nestjs/schedule';
 import { LockManager, LockModule } from 'nestjs-locked';
 import { MysqlBackend, mysqlTableSql } from 'nestjs-locked/mysql';
-import { PostgresBackend } from 'nestjs-locked/postgres';
+import { PostgresBackend, postgresTableSql } from 'nestjs-locked/postgres';
 import { fence, fenceTableSql } from 'nestjs-locked/transactions';
 import { DataSource } from 'typeorm';
 import { FenceCleanupService as MysqlCleanup } from '../../../docs/snippets/fence/mysql/fence-cleanup.service.js';
@@ -16,6 +16,7 @@ import { Deferred } from '../../support/time/deferred.js';
 
 /** It removes the tokens of running calls, so its page says to stop the application first. */
 const EMPTY_TABLE = 'DELETE FROM nestjs_locked_fences';
+const POSTGRES_TABLE = 'locks.nestjs_locked';
 const AGE_ROWS = "UPDATE nestjs_locked_fences SET updated_at = now() - INTERVAL '31' DAY";
 
 describe.each([
@@ -40,7 +41,11 @@ describe.each([
     }).initialize();
     await operator.query('CREATE TABLE wallet (id int PRIMARY KEY); CREATE ROLE app');
     await operator.query(fenceTableSql(dialect));
-    const backend = new (dialect === 'mysql' ? MysqlBackend : PostgresBackend)({ url, createTable: true });
+    if (dialect === 'postgres') await operator.query('CREATE SCHEMA locks');
+    const backend =
+      dialect === 'mysql'
+        ? new MysqlBackend({ url, createTable: true })
+        : new PostgresBackend({ url, createTable: true, table: POSTGRES_TABLE });
     locks = new LockManager({ backend, leaseMs: 600_000, waitMs: 600_000, drainMs: 0 });
   });
   afterAll(async () => {
@@ -141,8 +146,13 @@ describe.each([
   it.each([
     ...statements.filter(({ sql }) => sql !== addColumn),
     { page: 'fenceTableSql()', sql: fenceTableSql(dialect) },
-    ...(dialect === 'mysql' ? [{ page: 'mysqlTableSql()', sql: mysqlTableSql() }] : []),
+    { page: 'the table of locks', sql: dialect === 'mysql' ? mysqlTableSql() : postgresTableSql(POSTGRES_TABLE) },
   ])('statement $# ends, and no call fails: $page', ({ sql }) => runBesideCalls(() => operator.query(sql)));
+
+  it('the printed SQL of each table can stand before another statement of a migration', async () => {
+    const tableSql = dialect === 'mysql' ? mysqlTableSql : postgresTableSql;
+    await operator.query([fenceTableSql(dialect, 'fences'), tableSql('locks'), 'DROP TABLE fences, locks'].join('\n'));
+  });
 
   if (addColumn !== undefined) {
     it('a new column gives way, and is added later', async () => {

@@ -29,6 +29,8 @@ export interface OrmSuiteRun {
   readonly observe?: 'traced' | 'untraced';
 }
 
+export const DRIZZLE_KIT_VERSION = '0.31.11';
+
 /** Runs a suite, and expects that all of its cases pass on each database in each mode. */
 export async function expectOrmSuitePasses(run: OrmSuiteRun): Promise<void> {
   const { suite, orm, modes, redisUrl, urls, folder = ORM_SUITES_FOLDER, node = process.execPath } = run;
