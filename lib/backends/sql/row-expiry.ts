@@ -1,7 +1,9 @@
+import { DAY_MS } from '../../utils/time-units.js';
+
 /** The time that is added to twice the lifetime, in case the clock of the database is set forward. */
 const MARGIN_MS = 300_000;
 /** A row with a longer lifetime, which is a century, never expires. */
-const MAX_LIFETIME_MS = 100 * 365 * 86_400_000;
+const MAX_LIFETIME_MS = 100 * 365 * DAY_MS;
 
 /**
  * Expiry times are rounded up to a multiple of this many seconds. Most renewals then leave the indexed column as it is,

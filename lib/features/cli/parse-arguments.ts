@@ -12,7 +12,7 @@ const MAX_TIMEOUT_SECONDS = 86_400;
 const DEFAULT_LIMIT = 200;
 
 /** A command with everything that it was given. */
-export interface Invocation {
+export interface ParsedCommand {
   readonly command: Command;
   readonly argument: string;
   readonly options: Options;
@@ -23,7 +23,7 @@ export interface Invocation {
  *
  * @throws LockConfigError if the arguments are invalid. The message never repeats a value, which may be a password.
  */
-export function parseArguments(argv: readonly string[], env: Environment): Invocation | string {
+export function parseArguments(argv: readonly string[], env: Environment): ParsedCommand | string {
   const { values, positionals } = parseStrictly(argv);
   const [name, ...commandArguments] = positionals;
   const command = COMMANDS.find((candidate) => candidate.name === name);

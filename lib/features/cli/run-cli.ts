@@ -8,7 +8,7 @@ import { waitWithTimeout } from '../../utils/wait-with-timeout.js';
 import { ExitCode } from './exit-code.js';
 import { openBackend } from './open-backend.js';
 import { Output, type Terminal } from './output.js';
-import { type Invocation, parseArguments } from './parse-arguments.js';
+import { type ParsedCommand, parseArguments } from './parse-arguments.js';
 
 /** How long the command waits for its connections to close, after it has printed its result. */
 const CLOSE_TIMEOUT_MS = 3_000;
@@ -23,9 +23,9 @@ export async function runCli(
 ): Promise<ExitCode> {
   const output = new Output(argv, terminal);
   try {
-    const invocation = parseArguments(argv, terminal.env);
-    if (typeof invocation !== 'string') return await runCommand(invocation, terminal, output, dependencies.openBackend);
-    terminal.stdout.write(`${invocation}\n`);
+    const parsed = parseArguments(argv, terminal.env);
+    if (typeof parsed !== 'string') return await runCommand(parsed, terminal, output, dependencies.openBackend);
+    terminal.stdout.write(`${parsed}\n`);
     return ExitCode.ok;
   } catch (error) {
     output.printError(error);
@@ -34,7 +34,7 @@ export async function runCli(
 }
 
 async function runCommand(
-  { command, argument, options }: Invocation,
+  { command, argument, options }: ParsedCommand,
   terminal: Terminal,
   output: Output,
   open: typeof openBackend,

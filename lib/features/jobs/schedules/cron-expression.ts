@@ -1,7 +1,6 @@
 import { LockConfigError } from '../../../errors/lock-config.error.js';
+import { DAY_MS, SECOND_MS } from '../../../utils/time-units.js';
 
-const SECOND_MS = 1_000;
-const DAY_MS = 86_400_000;
 /** The greatest number of days of each month. */
 const MONTH_LENGTHS = [31, 29, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31];
 

@@ -1,3 +1,4 @@
+import { DAY_MS, SECOND_MS } from '../../../utils/time-units.js';
 import { parseIntervalMs } from '../records/job-record.js';
 import type { CronExpression, TickRange } from './cron-expression.js';
 import type { TimeZone } from './time-zone.js';
@@ -13,9 +14,6 @@ export interface CronSchedule {
   /** Returns the number of ticks that are later than `after`, and not later than `until`. */
   countTicks(after: number, until: number): number;
 }
-
-const SECOND_MS = 1_000;
-const DAY_MS = 86_400_000;
 
 /** Returns whether the names of two schedules have the same cron expression. */
 export function differOnlyInTimeZone(first: string, second: string): boolean {

@@ -1,6 +1,5 @@
-const SECOND_MS = 1_000;
-const MINUTE_MS = 60_000;
-const DAY_MS = 86_400_000;
+import { DAY_MS, MINUTE_MS, SECOND_MS } from '../../../utils/time-units.js';
+
 const WEEK_MS = 7 * DAY_MS;
 
 /** A period in which the UTC offset of a time zone does not change. It includes `start`, and excludes `end`. */

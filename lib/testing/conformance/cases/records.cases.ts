@@ -6,12 +6,13 @@ import {
   type RecordWriteResult,
   type StoredRecord,
 } from '../../../core/contract/record-store.interface.js';
+import { DAY_MS } from '../../../utils/time-units.js';
 import { addTag, defineSingleCase } from '../conformance-case.js';
 import { edgeCaseKeys } from '../edge-case-keys.js';
 import { RECORD_GROUP, type TestContext } from '../test-context.js';
 
 const MAX_NAME_BYTES = 1_000;
-const MAX_TTL_MS = 400 * 86_400_000;
+const MAX_TTL_MS = 400 * DAY_MS;
 /** How much a duration that the store measures may differ from one that the suite measures, with coarse clocks. */
 const CLOCK_TOLERANCE_MS = 50;
 

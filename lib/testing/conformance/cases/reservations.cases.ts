@@ -1,10 +1,11 @@
 import assert from 'node:assert/strict';
 import { systemClock } from '../../../utils/clock.js';
+import { DAY_MS } from '../../../utils/time-units.js';
 import type { CheckedReservation } from '../checked-reservation.js';
 import { addTag, defineSingleCase, defineTimingSensitiveSingleCase } from '../conformance-case.js';
 import type { TestContext } from '../test-context.js';
 
-const MAX_TTL_MS = 400 * 86_400_000;
+const MAX_TTL_MS = 400 * DAY_MS;
 
 /** Pairs of different owners that some stores treat as special, or confuse with each other. */
 const edgeCaseOwners = [

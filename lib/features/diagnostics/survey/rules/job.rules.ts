@@ -1,4 +1,5 @@
 import { formatDuration } from '../../../../errors/messages.js';
+import { DAY_MS } from '../../../../utils/time-units.js';
 import { BLOCKING_WARNING_MS, isCursorInFuture, parseIntervalMs } from '../../../jobs/records/job-record.js';
 import {
   describeFutureCursor,
@@ -13,11 +14,11 @@ import type { Snapshot } from '../snapshot.interface.js';
 import type { Problem } from './rule.interface.js';
 
 /** An unsuccessful run is a warning for this long after its end, unless a later tick has completed. */
-const FAILURE_WARNING_MS = 86_400_000;
+const FAILURE_WARNING_MS = DAY_MS;
 /** An unsuccessful run is reported for this long after its end, even if a later tick of the job has completed. */
 const RECENT_FAILURE_MS = 300_000;
 /** Older runs are ignored, so that the last failure of a job that no longer exists is not reported for months. */
-const MAX_RUN_AGE_MS = 12 * 86_400_000;
+const MAX_RUN_AGE_MS = 12 * DAY_MS;
 /** A run that blocks nothing is long after this time. */
 const LONG_RUN_MS = 3_600_000;
 /** A run may hang only if it lasts this many times as long as each completed run that is known. */
