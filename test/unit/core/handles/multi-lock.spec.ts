@@ -145,6 +145,19 @@ describe('a caller of several keys that waits for the rest of them', () => {
     expect(two.network.count('withdraw')).toBe(3);
   });
 
+  it('does not wait for the withdrawals after a refusal once its signal aborts', async () => {
+    const world = new TestCluster();
+    const [one, two] = [world.process(), world.process()];
+    await one.locks.acquire('b');
+    two.network.fault = (call) => (call === 'withdraw' ? 'hangs' : 'none');
+    const abort = new AbortController();
+    const call = trackPromise(two.locks.acquire(['a', 'b'], { signal: abort.signal, waitMs: 0 }));
+    await flushPromises();
+    abort.abort();
+    await flushPromises();
+    expect(call.error).toBeInstanceOf(LockNotAcquiredError);
+  });
+
   it('is rejected with the last key if a granted one was lost meanwhile', async () => {
     const world = new TestCluster();
     const [one, two] = [world.process(), world.process({ leaseMs: 1_000 })];
